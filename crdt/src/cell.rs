@@ -16,7 +16,7 @@ mod other_kinds;
 use crate::delta::CellDelta;
 use crate::lease::Shown;
 use crate::read::{KeyContent, Sibling};
-use crate::types::counter::{Counter, Share};
+use crate::types::counter::{Counter, Share, counter_change};
 use crate::types::register::{Register, StoredValue};
 use crate::types::set::Set;
 use crate::{ChangeKind, Dot, Dots, Effect, Entry, Kind, Lease, Part, PartId};
@@ -60,8 +60,8 @@ impl Cell {
 
     /// Whether concurrent writes have left different values or several kinds.
     pub(crate) fn has_conflict(&self) -> bool {
-        let has_several_kinds = self.rest.is_some() && self.kinds().count() > 1;
-        self.register.has_different_values() || has_several_kinds
+        let has_conflict_beside = |rest: &OtherKinds| rest.counter.bases.differ() || self.kinds().count() > 1;
+        self.register.has_different_values() || self.rest.as_deref().is_some_and(has_conflict_beside)
     }
 
     /// The value if the cell is a register with one value and without a lease.
@@ -85,7 +85,7 @@ impl Cell {
         self.rest.as_ref().map(|rest| &rest.counter).filter(|counter| !counter.is_empty())
     }
 
-    /// The counter's value; `None` if the cell has no counter, or all its increments were reset.
+    /// The counter's value; `None` if the cell has no counter, or it was reset.
     pub(crate) fn counter_total(&self) -> Option<i128> {
         let counter = self.counter()?;
         if counter.is_live() { Some(counter.total()) } else { None }
@@ -154,9 +154,10 @@ impl Cell {
     /// readers see.
     ///
     /// `is_removed` means that a write which removes this one has arrived first. The entry then only removes,
-    /// and adds nothing. That doesn't apply to counters, which have sums instead of dots.
+    /// and adds nothing. That doesn't apply to increments, which have sums instead of dots.
     pub(crate) fn apply(&mut self, entry: &Entry, is_removed: bool, delta: &mut CellDelta<'_>) -> ChangeKind {
-        let removed = self.remove(&entry.removed, delta);
+        let total_before = self.counter_total();
+        let removed = RemovedValues { total_before, ..self.remove(&entry.removed, delta) };
         if let Effect::Leased { content, lease } = &entry.effect {
             if !is_removed {
                 self.other_kinds_mut().insert_lease(entry.dot, *lease, delta);
@@ -197,7 +198,14 @@ impl Cell {
                 flag.insert(entry.dot, delta);
                 if was_on { ChangeKind::NoEffect } else { ChangeKind::Enabled }
             }
-            Effect::Count { .. } | Effect::Reset { .. } => self.count(entry, delta),
+            Effect::Count { .. } | Effect::Reset { .. } | Effect::Base { .. } => {
+                self.count(entry, is_removed, delta);
+                counter_change(
+                    removed.total_before,
+                    self.counter_total(),
+                    matches!(effect, Effect::Reset { .. }),
+                )
+            }
             Effect::Remove => self.change_after_removal(removed, true),
             Effect::Set { .. }
             | Effect::Add { .. }
@@ -225,6 +233,7 @@ impl Cell {
             if let Some(rest) = &mut self.rest {
                 removed.elements.extend(rest.remove_element(dot, delta));
                 removed.flag |= rest.flag.remove(dot, delta);
+                rest.counter.bases.remove(dot, delta);
                 rest.remove_lease(dot, delta);
             }
         }
@@ -232,36 +241,19 @@ impl Cell {
         removed
     }
 
-    fn count(&mut self, entry: &Entry, delta: &mut CellDelta<'_>) -> ChangeKind {
+    fn count(&mut self, entry: &Entry, is_removed: bool, delta: &mut CellDelta<'_>) {
         let counter = &mut self.other_kinds_mut().counter;
-        let was_live = counter.is_live();
-        let before = counter.total();
-
-        let is_reset = match &entry.effect {
-            Effect::Count { run } => {
-                counter.join_run(entry.dot.replica, *run, delta);
-                false
-            }
-            Effect::Reset { baselines } => {
-                for (&replica, &baseline) in baselines {
-                    counter.join_reset_baseline(replica, baseline, delta);
-                }
-                true
-            }
-            _ => false,
-        };
-
-        let is_live = counter.is_live();
-        let total = counter.total();
-        self.shrink();
-
-        if was_live == is_live && before == total {
-            ChangeKind::NoEffect
-        } else if is_reset {
-            ChangeKind::Reset { taken: before.saturating_sub(total), total }
-        } else {
-            ChangeKind::Incremented { by: total.saturating_sub(before), total }
+        for (&replica, &baseline) in entry.effect.baselines().into_iter().flatten() {
+            counter.join_reset_baseline(replica, baseline, delta);
         }
+        match entry.effect {
+            Effect::Count { run } => counter.join_run(entry.dot.replica, run, delta),
+            Effect::Base { base, .. } if !is_removed => {
+                counter.bases.insert(entry.dot, entry.hlc, base, delta)
+            }
+            _ => {}
+        }
+        self.shrink();
     }
 
     /// The change that readers see after an entry removed dots and added nothing.
@@ -320,12 +312,13 @@ impl Cell {
         let shares = shares.map(|(replica, Share { run, baseline })| Part::Share { replica, run, baseline });
         let flags = self.flag_dots().map(|dot| Part::Flag { dot });
         let leases = self.leases().map(|(dot, lease)| Part::Lease { dot, lease });
-        let others = shares.chain(flags).chain(leases);
+        let bases = self.counter().into_iter().flat_map(|counter| counter.bases.iter());
+        let bases = bases.map(|stored| Part::Base { dot: stored.dot(), hlc: stored.hlc, base: stored.base });
+        let others = shares.chain(flags).chain(leases).chain(bases);
         siblings.filter(is_after).chain(elements).chain(others.filter(is_after))
     }
 
-    /// Adds a transferred or recovered part (a value, an element, a counter share,
-    /// a flag or a lease) to the cell.
+    /// Adds a transferred or recovered part to the cell.
     pub(crate) fn insert(&mut self, part: Part, delta: &mut CellDelta<'_>) {
         match part {
             Part::Sibling { dot, hlc, value } => self.register.insert(Sibling { value, hlc, dot }, delta),
@@ -337,11 +330,14 @@ impl Cell {
             }
             Part::Flag { dot } => self.other_kinds_mut().flag.insert(dot, delta),
             Part::Lease { dot, lease } => self.other_kinds_mut().insert_lease(dot, lease, delta),
+            Part::Base { dot, hlc, base } => {
+                self.other_kinds_mut().counter.bases.insert(dot, hlc, base, delta)
+            }
         }
         self.shrink();
     }
 
-    /// Removes a part (a value, an element, a counter share, a flag or a lease) from the cell.
+    /// Removes a part from the cell.
     pub(crate) fn take(&mut self, part: &Part, delta: &mut CellDelta<'_>) {
         match (part, &mut self.rest) {
             (Part::Sibling { dot, .. }, rest) => drop(self.register.remove(*dot, rest.is_none(), delta)),
@@ -350,6 +346,7 @@ impl Cell {
             (Part::Share { replica, .. }, Some(rest)) => rest.counter.forget(*replica, delta),
             (Part::Flag { dot }, Some(rest)) => drop(rest.flag.remove(*dot, delta)),
             (Part::Lease { dot, .. }, Some(rest)) => rest.remove_lease(*dot, delta),
+            (Part::Base { dot, .. }, Some(rest)) => rest.counter.bases.remove(*dot, delta),
         }
         self.shrink();
     }
@@ -431,6 +428,8 @@ struct RemovedValues {
     values: Vec<Value>,
     elements: Vec<Value>,
     flag: bool,
+    /// The counter's total before its bases were removed.
+    total_before: Option<i128>,
 }
 
 #[cfg(test)]

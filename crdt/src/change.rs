@@ -166,7 +166,14 @@ impl Change {
             (_, ChangeKind::NoEffect) => return,
             (Effect::Add { element }, _) => ChangeKind::Added { element: element.clone() },
             (Effect::Enable, _) => ChangeKind::Enabled,
-            (Effect::Delete | Effect::Remove | Effect::Count { .. } | Effect::Reset { .. }, _) => return,
+            (
+                Effect::Delete
+                | Effect::Remove
+                | Effect::Count { .. }
+                | Effect::Reset { .. }
+                | Effect::Base { .. },
+                _,
+            ) => return,
         };
         let removal = std::mem::replace(&mut self.what, written);
         self.overwritten = Some(Box::new(removal));
@@ -180,6 +187,7 @@ pub enum WriteKind {
     Delete,
     Count,
     Reset,
+    Base,
     Add,
     Remove,
     Enable,
@@ -192,6 +200,7 @@ impl WriteKind {
             Effect::Delete => WriteKind::Delete,
             Effect::Count { .. } => WriteKind::Count,
             Effect::Reset { .. } => WriteKind::Reset,
+            Effect::Base { .. } => WriteKind::Base,
             Effect::Add { .. } => WriteKind::Add,
             Effect::Remove => WriteKind::Remove,
             Effect::Enable => WriteKind::Enable,
@@ -225,7 +234,7 @@ pub enum ChangeKind {
     },
     Incremented {
         /// The change of the total on this replica.
-        /// Entries carry sums, so one entry may include several increments.
+        /// Entries carry sums, so one entry may include several increments. A new base is such a change too.
         by: i128,
         total: i128,
     },

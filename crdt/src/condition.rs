@@ -78,7 +78,7 @@ impl ActualContent {
                 Some(KeyContent::Register { siblings, .. }) => {
                     ActualContent::Register(Sibling::distinct(&siblings).len())
                 }
-                Some(KeyContent::Counter(_)) => ActualContent::Counter,
+                Some(KeyContent::Counter { .. }) => ActualContent::Counter,
                 Some(KeyContent::Flag) => ActualContent::Flag,
                 _ => ActualContent::Nothing,
             },

@@ -6,7 +6,7 @@
 //! refuses an entry.
 
 use crate::dots::{NUMBER_BYTES, REPLICA_ID_BYTES};
-use crate::{Dot, Dots, Hlc, Kind, Lease, LeasedContent};
+use crate::{CounterBase, Dot, Dots, Hlc, Kind, Lease, LeasedContent};
 use chinwag_base::limits::{
     CLOCK_GAPS_MAX, ELEMENT_BYTES_MAX, ENTRY_BYTES_MAX, GENERATIONS_MAX, REMOVED_DOTS_MAX,
 };
@@ -45,7 +45,7 @@ pub enum Effect {
         /// The writer's running sum as of this entry; `run.last` is the counter of the entry's own dot.
         run: IncrementRun,
     },
-    /// A reset of a counter, which removes the increments that its writer had seen.
+    /// A reset of a counter, which removes the increments and the bases that its writer had seen.
     /// Concurrent increments still count.
     Reset {
         /// The reset baselines: each replica's running sum of increments, as the writer of the reset saw it.
@@ -58,6 +58,12 @@ pub enum Effect {
         /// The leased value, element or flag.
         content: LeasedContent,
         lease: Lease,
+    },
+    /// A reset of a counter that also gives it a base. Concurrent increments still count.
+    Base {
+        base: CounterBase,
+        /// As in a [`Reset`](Effect::Reset).
+        baselines: BTreeMap<ReplicaId, IncrementRun>,
     },
 }
 
@@ -83,9 +89,17 @@ impl Effect {
             Effect::Set { .. } => Some(Kind::Register),
             Effect::Add { .. } | Effect::Remove => Some(Kind::Set),
             Effect::Enable => Some(Kind::Flag),
-            Effect::Count { .. } | Effect::Reset { .. } => Some(Kind::Counter),
+            Effect::Count { .. } | Effect::Reset { .. } | Effect::Base { .. } => Some(Kind::Counter),
             Effect::Leased { content, .. } => content.effect().kind(),
             Effect::Delete => None,
+        }
+    }
+
+    /// The reset baselines, if this effect resets a counter.
+    pub(crate) fn baselines(&self) -> Option<&BTreeMap<ReplicaId, IncrementRun>> {
+        match self {
+            Effect::Reset { baselines } | Effect::Base { baselines, .. } => Some(baselines),
+            _ => None,
         }
     }
 }
@@ -178,6 +192,7 @@ pub enum Refusal {
 /// Maximum encoded size of dot, HLC, the effect's tag, and the lengths of key and value.
 const HEAD_BYTES: usize = REPLICA_ID_BYTES + 5 * NUMBER_BYTES;
 const RUN_BYTES: usize = 4 * NUMBER_BYTES;
+pub(crate) const BASE_BYTES: usize = NUMBER_BYTES + 2;
 /// Encoded size of a lease, including the enum tags of the lease and of its content.
 const LEASE_BYTES: usize = 2 + NUMBER_BYTES;
 
@@ -191,6 +206,7 @@ impl Entry {
             Effect::Count { .. } => RUN_BYTES,
             Effect::Leased { content, .. } => content.bytes() + LEASE_BYTES,
             Effect::Reset { baselines } => baselines.len() * (REPLICA_ID_BYTES + RUN_BYTES),
+            Effect::Base { baselines, .. } => BASE_BYTES + baselines.len() * (REPLICA_ID_BYTES + RUN_BYTES),
         };
         HEAD_BYTES + self.key.as_str().len() + effect + self.removed.weight()
     }
@@ -223,7 +239,7 @@ impl Entry {
             Effect::Count { run } if !run.is_possible() || run.last != self.dot.counter => {
                 Err(Refusal::RunImpossible { run: *run })
             }
-            Effect::Reset { baselines } => {
+            Effect::Reset { baselines } | Effect::Base { baselines, .. } => {
                 match baselines.values().find(|baseline| !baseline.is_possible()) {
                     Some(baseline) => Err(Refusal::RunImpossible { run: *baseline }),
                     None => Ok(()),
@@ -240,21 +256,15 @@ impl Entry {
 
     /// The replicas whose writes this entry claims to have seen, each with the highest counter.
     pub(crate) fn seen(&self) -> impl Iterator<Item = (ReplicaId, u64)> + '_ {
-        let baselines = match &self.effect {
-            Effect::Reset { baselines } => Some(baselines.iter().map(|(replica, run)| (*replica, run.last))),
-            _ => None,
-        };
+        let baselines = self.effect.baselines().into_iter().flatten();
         let removed = self.removed.groups().filter_map(|(replica, dots)| Some((replica, *dots.last()?)));
-        baselines.into_iter().flatten().chain(removed)
+        baselines.map(|(replica, run)| (*replica, run.last)).chain(removed)
     }
 
     /// The highest counter of `replica` that this entry claims to have seen.
     pub fn highest_seen_counter(&self, replica: ReplicaId) -> u64 {
-        let baseline = match &self.effect {
-            Effect::Reset { baselines } => baselines.get(&replica).map(|baseline| baseline.last),
-            _ => None,
-        };
-        baseline.max(self.removed.last(replica)).unwrap_or(0)
+        let baseline = self.effect.baselines().and_then(|baselines| baselines.get(&replica));
+        baseline.map(|baseline| baseline.last).max(self.removed.last(replica)).unwrap_or(0)
     }
 }
 
@@ -293,6 +303,10 @@ mod tests {
             Effect::Add { element: large },
             Effect::Count { run },
             Effect::Reset { baselines: (0..200).map(|n| (replica(n), run)).collect() },
+            Effect::Base {
+                base: CounterBase::new(u64::MAX.into(), true).unwrap(),
+                baselines: (0..200).map(|n| (replica(n), run)).collect(),
+            },
         ];
 
         for effect in effects {

@@ -140,6 +140,7 @@ pub use sketch::{Decoder, Difference, Sketch, SketchError, Symbol};
 pub use store::CellStoreBuilder;
 pub use transfer::{Cursor, Extent, Replaced, Session, Slice, TransferContext};
 pub use types::Kind;
+pub use types::counter::base::CounterBase;
 pub use view::{View, ViewId};
 
 #[cfg(test)]

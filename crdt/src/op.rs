@@ -10,7 +10,8 @@ mod error;
 pub use error::OpError;
 
 use crate::lease::Shown;
-use crate::{Condition, Dot, Dots, Effect, KeyContent, Kind, LeaseDuration, Sibling};
+use crate::types::counter::Counter;
+use crate::{Condition, CounterBase, Dot, Dots, Effect, KeyContent, Kind, LeaseDuration, Sibling};
 use chinwag_base::limits::{ELEMENT_BYTES_MAX, RESTORED_VALUES_MAX, SET_ELEMENTS_MAX};
 use chinwag_base::{Key, Value};
 use serde::{Deserialize, Serialize};
@@ -58,10 +59,12 @@ pub enum Op {
         /// The wrapped operation. Its conditions are checked in either case.
         op: Box<Op>,
     },
-    /// Performs an operation as if its writer had seen neither the register's values nor the key's other
+    /// Performs an operation as if its writer had seen neither the key's values nor its other
     /// kinds, which therefore stay. This restores a conflict: the entries are those that concurrent writers
     /// would have made.
     Concurrent { op: Box<Op> },
+    /// Gives a counter a value: resets what this replica has of it, and writes a base.
+    Base { key: Key, base: CounterBase },
 }
 
 impl Op {
@@ -71,6 +74,7 @@ impl Op {
             Op::Set { key, .. }
             | Op::Delete { key, .. }
             | Op::Increment { key, .. }
+            | Op::Base { key, .. }
             | Op::Add { key, .. }
             | Op::Remove { key, .. }
             | Op::Enable { key }
@@ -133,7 +137,7 @@ impl Op {
     pub(crate) fn kind(&self) -> Option<Kind> {
         match self {
             Op::Set { .. } => Some(Kind::Register),
-            Op::Increment { .. } => Some(Kind::Counter),
+            Op::Increment { .. } | Op::Base { .. } => Some(Kind::Counter),
             Op::Add { .. } | Op::Remove { .. } => Some(Kind::Set),
             Op::Enable { .. } | Op::Disable { .. } => Some(Kind::Flag),
             Op::Delete { .. } => None,
@@ -152,6 +156,8 @@ impl Op {
             expect_kind(op.key(), cell, wanted)?;
         }
 
+        let absent = Counter::default();
+        let counter = cell.counter().unwrap_or(&absent);
         match op {
             Op::Set { key, .. } if is_concurrent && cell.values().count() >= RESTORED_VALUES_MAX => {
                 Err(OpError::RegisterFull { key: key.clone() })
@@ -161,10 +167,16 @@ impl Op {
                 Ok((Effect::Set { value: value.clone() }, replaced))
             }
             Op::Increment { key, by } => {
-                let nothing = Default::default();
-                let run = cell.counter().unwrap_or(&nothing).run_after_increment(dot, *by);
+                let run = counter.run_after_increment(dot, *by);
                 let run = run.ok_or_else(|| OpError::Overflow { key: key.clone() })?;
                 Ok((Effect::Count { run }, Dots::new()))
+            }
+            Op::Base { key, .. } if is_concurrent && counter.bases.iter().count() >= RESTORED_VALUES_MAX => {
+                Err(OpError::RegisterFull { key: key.clone() })
+            }
+            Op::Base { base, .. } => {
+                let seen = if is_concurrent { &absent } else { counter };
+                Ok((Effect::Base { base: *base, baselines: seen.baselines() }, seen.bases.dots().collect()))
             }
             Op::Add { key, element } => plan_add(key, element, cell),
             Op::Remove { key, element } => {
@@ -203,7 +215,9 @@ impl Op {
             Op::Remove { .. } => Outcome::Elements { changed: true, len: cell.set_len().saturating_sub(1) },
             Op::Set { key, value } if cell.values().count() > 1 => outcome_of_set(key, value, cell),
             Op::Concurrent { op } if matches!(op.bare(), Op::Set { .. }) => Outcome::Done,
-            Op::Set { .. } | Op::Delete { .. } | Op::Enable { .. } | Op::Disable { .. } => Outcome::Done,
+            Op::Set { .. } | Op::Base { .. } | Op::Delete { .. } | Op::Enable { .. } | Op::Disable { .. } => {
+                Outcome::Done
+            }
             Op::If { op, .. } | Op::IfPresent { op } | Op::Leased { op, .. } | Op::Concurrent { op } => {
                 op.outcome(cell)
             }
@@ -242,10 +256,11 @@ pub(crate) type Plan = (Effect, Dots);
 
 /// The write that deletes a cell's content of one kind.
 pub(crate) fn plan_delete(kind: Kind, cell: Shown<'_>) -> Plan {
-    match (kind, cell.counter()) {
-        (Kind::Counter, Some(counter)) => (Effect::Reset { baselines: counter.baselines() }, Dots::new()),
-        _ => (Effect::Delete, cell.dots(kind)),
-    }
+    let effect = match (kind, cell.counter()) {
+        (Kind::Counter, Some(counter)) => Effect::Reset { baselines: counter.baselines() },
+        _ => Effect::Delete,
+    };
+    (effect, cell.dots(kind))
 }
 
 /// The outcome of writing `value` to a register with several siblings.

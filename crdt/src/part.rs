@@ -4,7 +4,8 @@
 //! a ttl, has three parts: two [`Part::Element`]s and a [`Part::Lease`]. Parts have a fixed order, so a large
 //! cell can be split over several messages.
 
-use crate::{Dot, Hlc, IncrementRun, Lease, Refusal, Sibling};
+use crate::entry::BASE_BYTES;
+use crate::{CounterBase, Dot, Hlc, IncrementRun, Lease, Refusal, Sibling};
 use chinwag_base::limits::ELEMENT_BYTES_MAX;
 use chinwag_base::{ReplicaId, Value};
 use serde::{Deserialize, Serialize};
@@ -46,6 +47,14 @@ pub enum Part {
         dot: Dot,
         lease: Lease,
     },
+    /// One of a counter's concurrent bases.
+    Base {
+        /// The dot of the write that created this part.
+        dot: Dot,
+        /// When the base was written, by the writer's clock.
+        hlc: Hlc,
+        base: CounterBase,
+    },
 }
 
 /// The identity of a part. Parts of a cell are sorted by it.
@@ -57,6 +66,7 @@ pub enum PartId {
     Share(ReplicaId),
     Flag(Dot),
     Lease(Dot),
+    Base(Dot),
 }
 
 impl Part {
@@ -68,6 +78,7 @@ impl Part {
             Part::Share { replica, .. } => PartId::Share(*replica),
             Part::Flag { dot } => PartId::Flag(*dot),
             Part::Lease { dot, .. } => PartId::Lease(*dot),
+            Part::Base { dot, .. } => PartId::Base(*dot),
         }
     }
 
@@ -78,7 +89,8 @@ impl Part {
             Part::Sibling { dot, .. }
             | Part::Element { dot, .. }
             | Part::Flag { dot }
-            | Part::Lease { dot, .. } => *dot,
+            | Part::Lease { dot, .. }
+            | Part::Base { dot, .. } => *dot,
             Part::Share { replica, run, baseline } => {
                 let latest = Option::max(*run, *baseline);
                 Dot::new(*replica, latest.map_or(0, |run| run.last))
@@ -113,6 +125,7 @@ impl Part {
             Part::Share { .. } => REPLICA_ID_BYTES + 2 * RUN_BYTES,
             Part::Flag { .. } => DOT_BYTES,
             Part::Lease { .. } => DOT_BYTES + 1 + NUMBER_BYTES,
+            Part::Base { .. } => DOT_BYTES + NUMBER_BYTES + BASE_BYTES,
         }
     }
 
@@ -122,6 +135,7 @@ impl Part {
             | Part::Element { dot, .. }
             | Part::Flag { dot }
             | Part::Lease { dot, .. }
+            | Part::Base { dot, .. }
                 if dot.counter == 0 =>
             {
                 Err(Refusal::CounterZero)

@@ -3,17 +3,18 @@
 //! For example, if ada and bob have set a key at the same time, a read returns a [`KeyContent::Register`]
 //! with the later value, and with both values as its *siblings*.
 
-use crate::{Dot, Expiry, Hlc, Kind};
+use crate::{Dot, Dots, Expiry, Hlc, Kind};
 use chinwag_base::{Digest, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A key's content, with its [version](crate::Replica::version) and its
-/// [expiries](crate::Replica::expiries).
+/// A key's content, with its [version](crate::Replica::version), its [expiries](crate::Replica::expiries)
+/// and its [increments](crate::Replica::increments).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyRead {
     pub content: KeyContent,
     pub version: Option<Digest>,
     pub expiries: Vec<Expiry>,
+    pub increments: Option<Dots>,
 }
 
 /// The visible content of a key, as a read returns it.
@@ -25,8 +26,13 @@ pub enum KeyContent {
         /// All concurrent values, the winner first.
         siblings: Vec<Sibling>,
     },
-    /// A counter's total, exact.
-    Counter(i128),
+    Counter {
+        /// The exact total.
+        total: i128,
+        /// If concurrent imports have given the counter different bases: the total under each, in decimal
+        /// digits, the winner first. Otherwise empty.
+        siblings: Vec<Sibling>,
+    },
     /// A set's elements, sorted.
     Set(Vec<Value>),
     /// A flag that is on.
@@ -38,10 +44,15 @@ pub enum KeyContent {
 }
 
 impl KeyContent {
+    /// A counter without a conflict.
+    pub fn counter(total: i128) -> Self {
+        KeyContent::Counter { total, siblings: Vec::new() }
+    }
+
     /// Number of values in this result; each element of a set and each field of a map counts.
     pub fn values(&self) -> usize {
         match self {
-            KeyContent::Register { .. } | KeyContent::Counter(_) | KeyContent::Flag => 1,
+            KeyContent::Register { .. } | KeyContent::Counter { .. } | KeyContent::Flag => 1,
             KeyContent::Set(elements) => elements.len(),
             KeyContent::Map(fields) => fields.values().map(KeyContent::values).sum(),
             KeyContent::Conflict(reads) => reads.iter().map(KeyContent::values).sum(),
@@ -52,7 +63,7 @@ impl KeyContent {
     pub fn kind(&self) -> Option<Kind> {
         match self {
             KeyContent::Register { .. } => Some(Kind::Register),
-            KeyContent::Counter(_) => Some(Kind::Counter),
+            KeyContent::Counter { .. } => Some(Kind::Counter),
             KeyContent::Set(_) => Some(Kind::Set),
             KeyContent::Flag => Some(Kind::Flag),
             KeyContent::Map(_) => Some(Kind::Map),
@@ -61,7 +72,7 @@ impl KeyContent {
     }
 }
 
-/// One of a register's concurrent values.
+/// One of the concurrent values of a register or a counter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sibling {
     pub value: Value,

@@ -1,5 +1,6 @@
 //! Laws and scenarios that involve several files.
 
+mod bases;
 mod cost;
 mod hostile;
 pub(crate) mod laws;

@@ -9,7 +9,7 @@
 //!
 //! The end of a [lease](crate::lease) changes no cell, so a view may lack a value that has expired since.
 
-use crate::{Expiry, KeyContent, KeyRead, Kind, Replica};
+use crate::{Dots, Expiry, KeyContent, KeyRead, Kind, Replica};
 use chinwag_base::limits::{VIEW_IDLE_MS_MAX, VIEWS_BYTES_MAX, VIEWS_MAX};
 use chinwag_base::{Key, Uptime};
 use std::collections::BTreeMap;
@@ -177,13 +177,16 @@ impl OpenView {
 }
 
 fn read_bytes(read: &KeyRead) -> usize {
-    content_bytes(&read.content) + read.expiries.len() * size_of::<Expiry>()
+    let increments = read.increments.as_ref().map_or(0, Dots::weight);
+    content_bytes(&read.content) + read.expiries.len() * size_of::<Expiry>() + increments
 }
 
 fn content_bytes(content: &KeyContent) -> usize {
     let bytes: usize = match content {
-        KeyContent::Register { siblings, .. } => siblings.iter().map(|it| it.value.as_bytes().len()).sum(),
-        KeyContent::Counter(_) | KeyContent::Flag => 0,
+        KeyContent::Register { siblings, .. } | KeyContent::Counter { siblings, .. } => {
+            siblings.iter().map(|it| it.value.as_bytes().len()).sum()
+        }
+        KeyContent::Flag => 0,
         KeyContent::Set(elements) => elements.iter().map(|it| size_of_val(it) + it.as_bytes().len()).sum(),
         KeyContent::Map(fields) => fields.iter().map(|(name, field)| name.len() + content_bytes(field)).sum(),
         KeyContent::Conflict(contents) => contents.iter().map(content_bytes).sum(),
@@ -262,7 +265,7 @@ mod tests {
         assert_eq!(ids(&views), [0, 9, 8]);
 
         let content = KeyContent::Set(vec![value(&"x".repeat(1_000)); VIEWS_BYTES_MAX / 1_500]);
-        let large = KeyRead { content, version: None, expiries: Vec::new() };
+        let large = KeyRead { content, version: None, expiries: Vec::new(), increments: None };
         views.before_change(&key("a"), |_| Some(large.clone()));
         assert_eq!(ids(&views), [0, 8]);
         // A key that the reader has passed takes no memory.

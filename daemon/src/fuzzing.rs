@@ -107,7 +107,7 @@ pub fn token(text: &str) -> Option<(usize, String)> {
         return None;
     }
     let dots = crate::ops::keys::token::decode(&Token::from(text.to_owned())).ok()?;
-    Some((dots.len(), crate::ops::keys::token::encode(&dots).to_string()))
+    Some((dots.len(), chinwag_api::convert::write_token(&dots).to_string()))
 }
 
 /// Parses the query string of a request target.

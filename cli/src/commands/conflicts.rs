@@ -32,7 +32,7 @@ pub(super) fn of(cell: &Cell) -> BTreeSet<Conflict> {
 
 fn collect(key: &str, field: &[String], content: &Content, found: &mut BTreeSet<Conflict>) {
     match content {
-        Content::Register { siblings, .. } if siblings.len() > 1 => {
+        Content::Register { siblings, .. } | Content::Counter { siblings, .. } if siblings.len() > 1 => {
             let dots = siblings.iter().map(|sibling| sibling.dot.clone()).collect();
             found.insert(Conflict { key: key.to_owned(), field: field.to_vec(), dots });
         }

@@ -11,7 +11,9 @@ use crate::exit::Abort;
 use crate::render::text::{self, Align};
 use crate::render::time;
 use crate::render::value::{key_arguments, key_path, quoted_value, summary};
-use chinwag_api::{Cell, CellQuery, Content, Exit, Failure, Kind, Pattern, Sibling, human};
+use chinwag_api::{
+    Cell, CellQuery, Content, Exit, Failure, Kind, Operation, Pattern, Sibling, WriteOp, human,
+};
 use chinwag_base::key::printable;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -220,21 +222,26 @@ pub(crate) fn print(
     raw: bool,
 ) -> Result<(), Abort> {
     let typed = key_arguments(key, field);
+    let siblings = content.siblings();
     let write = if verb == "get" { "set" } else { "dht put" };
-    let one = context.out.localize_hint(&format!("chinwag {write} {typed} VALUE"));
-    let replace_hint = format!("To replace them with one value: {one}");
+    let replace_hint = if let Content::Counter { count, .. } = content {
+        let op = WriteOp::Base { key: key.to_owned(), count: *count, default: false };
+        let json = serde_json::json!(Operation { field: field.to_vec(), ..op.into() }).to_string();
+        let batch = context.out.localize_hint("chinwag data batch");
+        format!("To replace them with one value: printf %s {} | {batch}", text::argument(json))
+    } else {
+        let one = context.out.localize_hint(&format!("chinwag {write} {typed} VALUE"));
+        format!("To replace them with one value: {one}")
+    };
 
     // These notes precede a single value, because a raw one may lack a final newline.
-    if let Content::Register { siblings, .. } = content
-        && siblings.len() > 1
-        && !with_siblings
-    {
+    if siblings.len() > 1 && !with_siblings {
         note_versions(context, verb, &typed, siblings.len())?;
         context.out.note(&replace_hint)?;
     }
 
     match content {
-        Content::Register { siblings, .. } if with_siblings && !siblings.is_empty() => {
+        _ if with_siblings && !siblings.is_empty() => {
             let columns = [("VALUE", Align::Left), ("ORIGIN", Align::Left), ("WRITTEN", Align::Left)];
             context.out.table(&columns, &siblings.iter().map(sibling_row).collect::<Vec<_>>(), |_| None)?;
             if siblings.len() > 1 {
@@ -252,7 +259,7 @@ pub(crate) fn print(
         },
         // Of all types, only a register has bytes of its own.
         _ if raw => return Err(no_bytes_failure(verb, key, field, content).into()),
-        Content::Counter { count } => context.out.line(&count.to_string())?,
+        Content::Counter { count, .. } => context.out.line(&count.to_string())?,
         Content::Set { elements } => {
             for element in elements {
                 match element.as_text() {

@@ -397,7 +397,7 @@ pub(crate) fn format_outcome(outcome: &Outcome, operation: &Operation, is_inconc
         Outcome::Add { .. } if is_inconclusive => {
             format!("{key} + {} · its size is not known yet", elements(op))
         }
-        Outcome::Incr { count, .. } => format!("{key} = {count}"),
+        Outcome::Incr { count, .. } | Outcome::Base { count, .. } => format!("{key} = {count}"),
         Outcome::Add { added, size, .. } => {
             format!("{key} + {} · {added} added, {}", elements(op), text::count(*size, "element"))
         }

@@ -227,7 +227,7 @@ impl Check<'_> {
             (
                 "counter",
                 WriteOp::Incr { key: key("counter"), by: 42 },
-                |held| matches!(held, Content::Counter { count } if *count >= Count(42)),
+                |held| matches!(held, Content::Counter { count, .. } if *count >= Count(42)),
             ),
             (
                 "set",
@@ -320,7 +320,7 @@ impl Check<'_> {
         let members = self.lab.wait_converged().await?.len();
         let took = begun.elapsed();
         let cell = self.lab.children[victim].client()?.cell("check/counter", &CellQuery::default()).await?;
-        if cell.content != (Content::Counter { count: *expected }) {
+        if cell.content != (Content::counter(expected.0)) {
             let why = format!("it reads {:?}", cell.content);
             return Err(check_failure(format!("{label} has not caught up"), why).into());
         }

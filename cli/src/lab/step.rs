@@ -168,7 +168,7 @@ fn sorted_values(content: Option<Content>) -> Vec<String> {
     let text = |value: &chinwag_api::Bytes| String::from_utf8_lossy(value.as_bytes()).into_owned();
     let mut values = match content {
         None => Vec::new(),
-        Some(Content::Counter { count }) => vec![count.to_string()],
+        Some(Content::Counter { count, .. }) => vec![count.to_string()],
         Some(Content::Register { value, siblings }) if siblings.is_empty() => vec![text(&value)],
         Some(Content::Register { siblings, .. }) => siblings.iter().map(|it| text(&it.value)).collect(),
         Some(other) => vec![format!("a {}", other.kind())],

@@ -44,7 +44,10 @@ pub(crate) fn summary(content: &Content) -> String {
             format!("{} ({} in conflict)", quoted_value(value), siblings.len())
         }
         Content::Register { value, .. } => quoted_value(value),
-        Content::Counter { count } => count.to_string(),
+        Content::Counter { count, siblings } if siblings.len() > 1 => {
+            format!("{count} ({} in conflict)", siblings.len())
+        }
+        Content::Counter { count, .. } => count.to_string(),
         Content::Set { elements } => text::values(elements),
         Content::Flag { .. } => "on".into(),
         Content::Map { fields } => text::count(fields.len() as u64, "field"),

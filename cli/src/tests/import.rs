@@ -18,11 +18,11 @@ fn sibling(value: &str) -> Sibling {
 #[tokio::test]
 async fn export_prints_one_line_per_key_across_pages() {
     let env = TestEnv::with_daemon(|request| match request.path.as_str() {
-        "/v1/keys?values&pattern=a%2F" => FakeResponse::ok(&Cells {
+        "/v1/keys?values&pattern=a%2F&includes" => FakeResponse::ok(&Cells {
             cells: vec![cell("a/1", value("\u{9b}x\u{202e}"))],
             next: Some("a/1".into()),
         }),
-        "/v1/keys?values&pattern=a%2F&cursor=a%2F1" => {
+        "/v1/keys?values&pattern=a%2F&includes&cursor=a%2F1" => {
             let siblings = vec![sibling("x"), sibling("y")];
             let two = Content::Register { value: "x".into(), siblings };
             FakeResponse::ok(&Cells { cells: vec![cell("a/2", two)], next: None })
@@ -61,7 +61,11 @@ async fn import(flags: &[&str], reply: Result<Imported, Failure>) -> (CmdOutput,
 
 fn imported(imported: u64, met: bool) -> Imported {
     let reply = write_reply(met, Outcome::Del { key: String::new(), changed: false });
-    Imported { imported, replication: Some(reply), ..Imported::default() }
+    Imported {
+        imported,
+        replication: Some(chinwag_api::WriteReply { results: Vec::new(), ..reply }),
+        ..Imported::default()
+    }
 }
 
 fn key_list(count: u64, keys: &[&str]) -> KeyList {

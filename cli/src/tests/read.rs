@@ -31,8 +31,7 @@ async fn get_escapes_values_on_a_terminal_unless_raw() {
         "error: the value is not text (2 bytes)\n  try: chinwag get k > FILE    or: chinwag get k --json\n";
     assert_eq!(env.chinwag(&["get", "k"]).await, output(2, "", expected));
 
-    let contents =
-        vec![Content::Counter { count: Count(7) }, Content::Set { elements: vec!["a".into(), "b".into()] }];
+    let contents = vec![Content::counter(7), Content::Set { elements: vec!["a".into(), "b".into()] }];
     let env = TestEnv::with_daemon(move |_| {
         let content = Content::Conflict { contents: contents.clone() };
         FakeResponse::ok(&Cell::new("k", content))

@@ -29,7 +29,7 @@ async fn a_watch_resumes_from_its_position_after_a_reconnect() {
     let ready = move |n| sse_event("ready", to_json(&Ready { name: "alpha".into(), position: position(n) }));
     let first = ready(4) + &sse_event("change", to_json(&change("a", 5)));
     let second = sse_event("change", to_json(&change("b", 6))) + &ready(6);
-    let cell = Cell::new("k", Content::Counter { count: Count(7) });
+    let cell = Cell::new("k", Content::counter(7));
     let reset = Reset { message: "the position is of another generation".into() };
     let third = sse_event("reset", to_json(&reset)) + &sse_event("cell", to_json(&cell)) + &ready(9);
 

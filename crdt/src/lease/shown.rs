@@ -130,9 +130,10 @@ impl<'a> Shown<'a> {
                 dots.filter(|dot| self.shows(*dot)).collect()
             }
             Kind::Flag => self.flag_dots().collect(),
-            // Counters have per-replica sums and reset baselines instead of dots;
-            // maps consist of other cells.
-            Kind::Counter | Kind::Map => Dots::new(),
+            // A counter's increments have per-replica sums and reset baselines instead of dots.
+            Kind::Counter => self.counter().into_iter().flat_map(|counter| counter.bases.dots()).collect(),
+            // A map consists of other cells.
+            Kind::Map => Dots::new(),
         }
     }
 

@@ -56,7 +56,7 @@ pub enum OpError {
     /// The set has the maximum number of elements.
     #[error("`{key}` is full: a set has at most {SET_ELEMENTS_MAX} elements")]
     SetFull { key: Key },
-    /// An [`Op::Concurrent`](crate::Op::Concurrent) would add one value too many to a register.
+    /// An [`Op::Concurrent`](crate::Op::Concurrent) would add one value too many to a register or a counter.
     #[error("`{key}` is full: one daemon writes at most {RESTORED_VALUES_MAX} concurrent values")]
     RegisterFull { key: Key },
     /// The map has the maximum number of fields.

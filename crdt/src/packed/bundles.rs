@@ -6,11 +6,12 @@
 //! table and the differences.
 
 use super::{Decoder, Encoder, ReplicaTable, WireDot, WireHlc, WireKey};
-use crate::{Bundle, Dot, Dots, Effect, Entry, IncrementRun, Lease, LeasedContent};
+use crate::{Bundle, CounterBase, Dot, Dots, Effect, Entry, IncrementRun, Lease, LeasedContent};
 use chinwag_base::limits::CHUNK_ENTRIES_MAX;
 use chinwag_base::{ReplicaId, Signature, Value};
 use serde::ser::SerializeSeq as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 #[derive(Serialize, Deserialize)]
@@ -34,6 +35,7 @@ enum WireEffect {
     Reset { baselines: Vec<(u32, IncrementRun)> },
     Enable,
     Leased { content: LeasedContent, lease: Lease },
+    Base { base: CounterBase, baselines: Vec<(u32, IncrementRun)> },
 }
 
 /// The number of a bundle's entries, and its signature.
@@ -87,12 +89,9 @@ pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Arc
 
 /// All replicas named in an entry, possibly repeated.
 fn replicas(entry: &Entry) -> impl Iterator<Item = ReplicaId> {
-    let baselines = match &entry.effect {
-        Effect::Reset { baselines } => Some(baselines.keys().copied()),
-        _ => None,
-    };
+    let baselines = entry.effect.baselines().into_iter().flat_map(|baselines| baselines.keys().copied());
     let removed = entry.removed.groups().map(|(replica, _)| replica);
-    std::iter::once(entry.dot.replica).chain(removed).chain(baselines.into_iter().flatten())
+    std::iter::once(entry.dot.replica).chain(removed).chain(baselines)
 }
 
 /// Encodes the entries one by one while they are serialized.
@@ -130,14 +129,19 @@ impl<'a> Encoder<'a> {
             Effect::Add { element } => WireEffect::Add { element: element.clone() },
             Effect::Remove => WireEffect::Remove,
             Effect::Count { run } => WireEffect::Count { run: *run },
-            Effect::Reset { baselines } => WireEffect::Reset {
-                baselines: baselines.iter().map(|(replica, run)| (self.replica(*replica), *run)).collect(),
-            },
+            Effect::Reset { baselines } => WireEffect::Reset { baselines: self.baselines(baselines) },
+            Effect::Base { base, baselines } => {
+                WireEffect::Base { base: *base, baselines: self.baselines(baselines) }
+            }
             Effect::Enable => WireEffect::Enable,
             Effect::Leased { content, lease } => {
                 WireEffect::Leased { content: content.clone(), lease: *lease }
             }
         }
+    }
+
+    fn baselines(&mut self, baselines: &BTreeMap<ReplicaId, IncrementRun>) -> Vec<(u32, IncrementRun)> {
+        baselines.iter().map(|(replica, run)| (self.replica(*replica), *run)).collect()
     }
 
     fn removed(&mut self, dots: &Dots) -> Vec<i64> {
@@ -169,16 +173,23 @@ impl Decoder {
             WireEffect::Add { element } => Effect::Add { element },
             WireEffect::Remove => Effect::Remove,
             WireEffect::Count { run } => Effect::Count { run },
-            WireEffect::Reset { baselines } => {
-                if !baselines.is_sorted_by(|(one, _), (next, _)| one < next) {
-                    return Err("the baselines of a reset are not ascending");
-                }
-                let baseline = |(index, run)| self.replica(index).map(|replica| (replica, run));
-                Effect::Reset { baselines: baselines.into_iter().map(baseline).collect::<Result<_, _>>()? }
+            WireEffect::Reset { baselines } => Effect::Reset { baselines: self.baselines(baselines)? },
+            WireEffect::Base { base, baselines } => {
+                Effect::Base { base, baselines: self.baselines(baselines)? }
             }
             WireEffect::Enable => Effect::Enable,
             WireEffect::Leased { content, lease } => Effect::Leased { content, lease },
         })
+    }
+
+    fn baselines(
+        &self,
+        wire: Vec<(u32, IncrementRun)>,
+    ) -> Result<BTreeMap<ReplicaId, IncrementRun>, &'static str> {
+        if !wire.is_sorted_by(|(one, _), (next, _)| one < next) {
+            return Err("the baselines of a reset are not ascending");
+        }
+        wire.into_iter().map(|(index, run)| Ok((self.replica(index)?, run))).collect()
     }
 
     fn removed(&mut self, mut wire: &[i64]) -> Result<Dots, &'static str> {

@@ -5,7 +5,7 @@
 
 use super::{Decoder, Encoder, ReplicaTable, WireDot, WireHlc, WireKey};
 use crate::transfer::CELL_HEAD_BYTES;
-use crate::{Extent, IncrementRun, Lease, Part, Slice};
+use crate::{CounterBase, Extent, IncrementRun, Lease, Part, Slice};
 use chinwag_base::{Key, ReplicaId, Value};
 use serde::ser::SerializeSeq as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -19,6 +19,7 @@ enum WirePart<'a> {
     Share { replica: u32, run: Option<IncrementRun>, baseline: Option<IncrementRun> },
     Flag { dot: WireDot },
     Lease { dot: WireDot, lease: Lease },
+    Base { dot: WireDot, hlc: WireHlc, base: CounterBase },
 }
 
 /// Upper bound of a slice's encoded size in bytes.
@@ -117,6 +118,9 @@ impl Encoder<'_> {
             }
             Part::Flag { dot } => WirePart::Flag { dot: self.dot(*dot) },
             Part::Lease { dot, lease } => WirePart::Lease { dot: self.dot(*dot), lease: *lease },
+            Part::Base { dot, hlc, base } => {
+                WirePart::Base { dot: self.dot(*dot), hlc: self.hlc(*hlc), base: *base }
+            }
         }
     }
 }
@@ -134,6 +138,9 @@ impl Decoder {
             }
             WirePart::Flag { dot } => Part::Flag { dot: self.dot(dot)? },
             WirePart::Lease { dot, lease } => Part::Lease { dot: self.dot(dot)?, lease },
+            WirePart::Base { dot, hlc, base } => {
+                Part::Base { dot: self.dot(dot)?, hlc: self.hlc(hlc)?, base }
+            }
         })
     }
 }

@@ -57,6 +57,12 @@ fn any_value() -> impl Strategy<Value = Value> {
     vec(any::<u8>(), 0..20).prop_map(|bytes| Value::new(bytes).unwrap())
 }
 
+fn any_base() -> impl Strategy<Value = crate::CounterBase> {
+    let limit = i128::from(u64::MAX);
+    (-limit..=limit, any::<bool>())
+        .prop_map(|(count, is_default)| crate::CounterBase::new(count, is_default).unwrap())
+}
+
 fn any_increment_run() -> impl Strategy<Value = IncrementRun> {
     [any_number(), any_number(), any_number(), any_number()]
         .prop_map(|[start, last, plus, minus]| IncrementRun { start, last, plus, minus })
@@ -83,6 +89,8 @@ fn any_effect() -> impl Strategy<Value = Effect> {
         any_value().prop_map(|element| Effect::Add { element }),
         any_increment_run().prop_map(|run| Effect::Count { run }),
         btree_map(any_replica(), any_increment_run(), 0..4).prop_map(|baselines| Effect::Reset { baselines }),
+        (any_base(), btree_map(any_replica(), any_increment_run(), 0..4))
+            .prop_map(|(base, baselines)| Effect::Base { base, baselines }),
         (content, any_lease()).prop_map(|(content, lease)| Effect::Leased { content, lease }),
     ]
 }
@@ -129,6 +137,7 @@ fn any_part() -> impl Strategy<Value = Part> {
             baseline
         }),
         any_dot().prop_map(|dot| Part::Flag { dot }),
+        (any_dot(), any_hlc(), any_base()).prop_map(|(dot, hlc, base)| Part::Base { dot, hlc, base }),
         (any_dot(), any_lease()).prop_map(|(dot, lease)| Part::Lease { dot, lease }),
     ]
 }

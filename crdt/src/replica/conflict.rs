@@ -3,18 +3,18 @@
 //! For example, ada sets `colour` to "green" while bob sets it to "blue". A read shows only the later value,
 //! and [`Replica::conflict`] returns both.
 //!
-//! A register may hold different values, and a key may hold several kinds, a map among them. Both last until
-//! the next write or delete of the key. The store indexes the keys that hold either, so that finding them
-//! doesn't cost a scan. The index ignores leases; this module checks what readers see.
+//! A register may hold different values, a counter different bases, and a key several kinds, a map among them.
+//! Each lasts until a write replaces it, or the key is deleted. The store indexes these keys, so that finding
+//! them doesn't cost a scan. The index ignores leases; this module checks what readers see.
 
 use super::Replica;
-use crate::{Kind, Sibling};
+use crate::{KeyContent, Kind, Sibling};
 use chinwag_base::Key;
 
 /// The conflicting results of concurrent writes to a key or field.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Conflict {
-    /// A register's concurrent values, starting with the value that readers see.
+    /// The concurrent values of a register or a counter, starting with the value that readers see.
     /// There are at least two, and all differ.
     Values(Vec<Sibling>),
     /// Two or more kinds.
@@ -70,8 +70,8 @@ impl Replica {
         if kinds.len() > 1 {
             return Some(Conflict::Kinds(kinds));
         }
-        let crate::KeyContent::Register { siblings, .. } = self.cells.shown(key).read_kind(Kind::Register)?
-        else {
+        let content = self.cells.shown(key).read_kind(*kinds.first()?)?;
+        let (KeyContent::Register { siblings, .. } | KeyContent::Counter { siblings, .. }) = content else {
             return None;
         };
         let values = Vec::from_iter(Sibling::distinct(&siblings).into_iter().cloned());

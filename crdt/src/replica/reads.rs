@@ -6,7 +6,7 @@
 
 use super::Replica;
 use crate::lease::Shown;
-use crate::{Cell, Dot, Hlc, KeyContent, Kind, Sibling};
+use crate::{Cell, Dot, Dots, Hlc, KeyContent, Kind, Sibling};
 use chinwag_base::{Digest, Key, Value};
 use std::ops::Bound;
 
@@ -37,6 +37,12 @@ impl Replica {
     pub fn writes_in<'a>(&'a self, key: &'a Key) -> impl Iterator<Item = Dot> + 'a {
         let cells = std::iter::once((key, self.cells.cell(key))).chain(self.cells.beneath(key));
         cells.flat_map(|(_, cell)| cell.parts()).map(|part| part.newest())
+    }
+
+    /// The increments that the counters of a key and its fields include: for each counter, the last one of
+    /// each replica. `None` if there is no counter.
+    pub fn increments(&self, key: &Key) -> Option<Dots> {
+        self.cells.increments(key)
     }
 
     /// The dot and the time of a key's write, if the key has only that one value, without a lease or fields.

@@ -6,7 +6,7 @@ use chinwag_base::Key;
 
 /// Reading many keys at one moment.
 impl Replica {
-    /// Like [`Replica::get`], with the key's version and expiries.
+    /// Like [`Replica::get`], with the key's version, expiries and increments.
     pub fn read(&self, key: &Key) -> Option<KeyRead> {
         self.cells.read(key)
     }

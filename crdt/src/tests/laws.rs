@@ -44,6 +44,17 @@ pub(super) fn counter() -> BoxedStrategy<Op> {
         .boxed()
 }
 
+/// Few counts, so that concurrent bases are often equal.
+pub(super) fn bases() -> BoxedStrategy<Op> {
+    let place = || (any_test_key(), prop_oneof![Just(0), Just(100), Just(-i128::from(u64::MAX))]);
+    prop_oneof![
+        2 => place().prop_map(|(k, count)| base(k, count)),
+        1 => place().prop_map(|(k, count)| default_base(k, count)),
+        4 => counter(),
+    ]
+    .boxed()
+}
+
 pub(super) fn elements() -> BoxedStrategy<Op> {
     prop_oneof![
         4 => (any_test_key(), any_word()).prop_map(|(k, e)| add(k, e)),
@@ -80,6 +91,7 @@ pub(crate) fn fields() -> BoxedStrategy<Op> {
         3 => (place(), any_word()).prop_map(|(k, v)| set(k, v)),
         1 => (place(), any_word()).prop_map(|(k, e)| add(k, e)),
         1 => place().prop_map(|k| increment(k, 1)),
+        1 => place().prop_map(|k| base(k, 7)),
         1 => place().prop_map(enable),
         2 => place().prop_map(|k| delete(k, None)),
         1 => place().prop_map(|k| delete(k, Some(Kind::Map))),
@@ -90,7 +102,7 @@ pub(crate) fn fields() -> BoxedStrategy<Op> {
 pub(crate) fn every_kind() -> BoxedStrategy<Op> {
     let kind = prop::sample::select(&Kind::ALL[..]);
     let resolve = (any_test_key(), kind).prop_map(|(k, kind)| delete(k, Some(kind)));
-    prop_oneof![register(), counter(), elements(), flag(), fields(), resolve].boxed()
+    prop_oneof![register(), counter(), bases(), elements(), flag(), fields(), resolve].boxed()
 }
 
 /// Executes a history. Invalid writes are skipped, because only the effects of valid ones are tested here.
@@ -234,6 +246,7 @@ fn format_without_timestamps(read: &crate::KeyContent) -> String {
             dots.sort();
             format!("{value:?} {dots:?}")
         }
+        crate::KeyContent::Counter { total, siblings } => format!("{total} of {}", siblings.len()),
         crate::KeyContent::Conflict(reads) => reads.iter().map(format_without_timestamps).collect(),
         crate::KeyContent::Map(fields) => {
             fields.iter().map(|(name, read)| format!("{name} {}", format_without_timestamps(read))).collect()
@@ -286,4 +299,5 @@ laws!(#[ignore = "slow"] leases, leased(), exact: true);
 // Entries of counters carry sums, so a replica with gaps may already count the increments of entries that it
 // lacks.
 laws!(#[ignore = "slow"] counters, counter(), exact: false);
+laws!(#[ignore = "slow"] imported_counters, bases(), exact: false);
 laws!(mixed, every_kind(), exact: false);

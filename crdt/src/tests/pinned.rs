@@ -88,9 +88,12 @@ fn fingerprint(replica: &mut Replica) -> Digest {
     let keys: Vec<Key> = replica.store().range(..).map(|(key, _)| key.clone()).collect();
     record(encode(&replica.slice_for_keys(&keys, 3_000)));
     for key in &keys {
-        record(
-            format!("{:?} {:?} {:?}", replica.get(key), replica.kinds(key), leases_of(replica, key)).into(),
-        );
+        // The digest is older than the siblings of a counter.
+        let read = match replica.get(key) {
+            Some(crate::KeyContent::Counter { total, .. }) => format!("Some(Counter({total}))"),
+            other => format!("{other:?}"),
+        };
+        record(format!("{read} {:?} {:?}", replica.kinds(key), leases_of(replica, key)).into());
         record(encode(&replica.version(key)));
     }
 

@@ -58,7 +58,7 @@ fn a_counter_is_reported_as_replaced_if_a_transfer_removes_one_replicas_incremen
     let counter = || replica(&[increment("k", 5), increment("k", 7)]);
     let saved = |replaced: &[Replaced], is_overwritten| {
         assert!(
-            matches!(replaced, [one] if one.was == KeyContent::Counter(12) && one.is_overwritten == is_overwritten),
+            matches!(replaced, [one] if one.was == KeyContent::counter(12) && one.is_overwritten == is_overwritten),
             "{replaced:?}"
         );
     };

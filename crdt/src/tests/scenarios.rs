@@ -17,7 +17,7 @@ fn shown(world: &World, at: usize, k: &str) -> Option<String> {
 
 fn total(world: &World, at: usize, k: &str) -> Option<i128> {
     match world.replicas[at].get(&key(k))? {
-        KeyContent::Counter(total) => Some(total),
+        KeyContent::Counter { total, .. } => Some(total),
         other => panic!("{other:?}"),
     }
 }
@@ -265,7 +265,7 @@ fn a_map_merges_field_by_field() {
     world.converge();
     let Some(KeyContent::Map(fields)) = world.replicas[1].get(&key("m")) else { panic!() };
     assert_eq!(fields.keys().collect::<Vec<_>>(), ["address", "name", "tags", "visits"]);
-    assert_eq!(fields["visits"], KeyContent::Counter(2));
+    assert_eq!(fields["visits"], KeyContent::counter(2));
     let KeyContent::Map(address) = &fields["address"] else { panic!() };
     assert!(
         matches!(&address["city"], KeyContent::Register { value, .. } if value.as_text() == Some("rome"))
@@ -297,7 +297,7 @@ fn a_map_merges_field_by_field() {
     for replica in &world.replicas {
         let Some(KeyContent::Map(fields)) = replica.get(&key("m")) else { panic!() };
         assert_eq!(fields.keys().collect::<Vec<_>>(), ["name", "new", "visits"], "what was seen is gone");
-        assert_eq!(fields["visits"], KeyContent::Counter(5));
+        assert_eq!(fields["visits"], KeyContent::counter(5));
     }
     assert_ne!(world.replicas[0].version(&key("m")), one);
 }
@@ -416,7 +416,7 @@ fn a_write_removes_the_expired_values_of_its_key() {
     assert!(counted.removed.contains(leased.dot));
     assert_eq!(world.replicas[0].get(&key("k")), Some(KeyContent::Flag));
     world.deliver(&counted, 0);
-    assert!(world.replicas.iter().all(|replica| replica.get(&key("k")) == Some(KeyContent::Counter(3))));
+    assert!(world.replicas.iter().all(|replica| replica.get(&key("k")) == Some(KeyContent::counter(3))));
     // A new write replaces the lease: permanently, or with a new duration.
     world.write(0, with_lease(LeaseDuration::Ms(10), set("r", "lent"))).unwrap();
     world.write(0, set("r", "kept")).unwrap();
@@ -518,7 +518,7 @@ fn a_counter_refuses_to_overflow() {
     // Decrements have their own 64-bit limit.
     replica.stage_local(&[increment("n", i64::MIN)], NOON).unwrap();
     replica.commit();
-    assert_eq!(replica.get(&key("n")), Some(KeyContent::Counter(i128::from(u64::MAX) - (1 << 63))));
+    assert_eq!(replica.get(&key("n")), Some(KeyContent::counter(i128::from(u64::MAX) - (1 << 63))));
 }
 
 #[test]
@@ -688,7 +688,7 @@ fn a_failed_batch_keeps_earlier_staged_entries() {
     assert_eq!(counters, [1, 2, 3, 4], "the dots of the failed batch are used again");
     replica.commit();
     assert_eq!(replica.get(&key("s")), None);
-    assert_eq!(replica.get(&key("n")), Some(KeyContent::Counter(3)));
+    assert_eq!(replica.get(&key("n")), Some(KeyContent::counter(3)));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //! delayed, abandoned or interrupted by a restart.
 //! And a checkpoint plus the later rows equals the original state.
 
-use super::laws::{counter, elements, every_kind, fields, flag, leased, register};
+use super::laws::{bases, counter, elements, every_kind, fields, flag, leased, register};
 use super::world::*;
 use crate::{Checkpoint, Clock, Cursor, Dot, Extent, Op, Part, Replica, Row, Slice, Staged};
 use chinwag_base::{Digest, Key};
@@ -271,6 +271,11 @@ laws!(
 );
 laws!(
     #[ignore = "slow"]
+    imported_counters,
+    bases()
+);
+laws!(
+    #[ignore = "slow"]
     flags,
     flag()
 );
@@ -477,7 +482,7 @@ fn a_reset_counter_stays_reset_after_its_reset_baselines_are_dropped() {
 
     write(&mut a, increment("n", 7));
     session(&mut b, &a);
-    assert_eq!(b.get(&key("n")), Some(crate::KeyContent::Counter(7)));
+    assert_eq!(b.get(&key("n")), Some(crate::KeyContent::counter(7)));
 }
 
 #[test]

@@ -1,6 +1,9 @@
 //! Replicas that exchange entries manually, and a reference definition of what each must show.
 
-use crate::{Dot, Entry, Hlc, KeyContent, Kind, Lease, LeaseDuration, Op, OpError, Replica, Sibling, Staged};
+use crate::{
+    CounterBase, Dot, Entry, Hlc, KeyContent, Kind, Lease, LeaseDuration, Op, OpError, Replica, Sibling,
+    Staged,
+};
 use chinwag_base::{Digest, Generation, Key, NodeId, ReplicaId, Value, WallTime};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -36,6 +39,14 @@ pub(crate) fn remove(k: &str, element: &str) -> Op {
 
 pub(crate) fn increment(k: &str, by: i64) -> Op {
     Op::Increment { key: key(k), by }
+}
+
+pub(crate) fn base(k: &str, count: i128) -> Op {
+    Op::Base { key: key(k), base: CounterBase::new(count, false).unwrap() }
+}
+
+pub(crate) fn default_base(k: &str, count: i128) -> Op {
+    Op::Base { key: key(k), base: CounterBase::new(count, true).unwrap() }
 }
 
 pub(crate) fn enable(k: &str) -> Op {
@@ -76,6 +87,7 @@ enum WrittenContent {
     Value(Value, Hlc),
     Element(Value),
     Amount(i64),
+    Base(CounterBase, Hlc),
     On,
     Nothing,
 }
@@ -85,7 +97,7 @@ impl WrittenContent {
         match self {
             WrittenContent::Value(..) => Some(Kind::Register),
             WrittenContent::Element(_) => Some(Kind::Set),
-            WrittenContent::Amount(_) => Some(Kind::Counter),
+            WrittenContent::Amount(_) | WrittenContent::Base(..) => Some(Kind::Counter),
             WrittenContent::On => Some(Kind::Flag),
             WrittenContent::Nothing => None,
         }
@@ -153,6 +165,7 @@ impl World {
             Op::Set { value, .. } => WrittenContent::Value(value.clone(), entry.hlc),
             Op::Add { element, .. } => WrittenContent::Element(element.clone()),
             Op::Increment { by, .. } => WrittenContent::Amount(*by),
+            Op::Base { base, .. } => WrittenContent::Base(*base, entry.hlc),
             Op::Enable { .. } => WrittenContent::On,
             _ => WrittenContent::Nothing,
         };
@@ -161,6 +174,7 @@ impl World {
             Op::Set { .. } => other.kind() == Some(Kind::Register),
             Op::Enable { .. } | Op::Disable { .. } => other.kind() == Some(Kind::Flag),
             Op::Delete { kind, .. } => other.kind() == kind.or(kinds.first().copied()),
+            Op::Base { .. } => other.kind() == Some(Kind::Counter),
             Op::Increment { .. }
             | Op::If { .. }
             | Op::IfPresent { .. }
@@ -180,6 +194,18 @@ impl World {
         ReferenceWrite { key: op.key().clone(), content, removes: removes.copied().collect() }
     }
 
+    /// The bases among these writes, the winner first.
+    fn ranked_bases(&self, dots: &[Dot]) -> Vec<(CounterBase, Hlc, Dot)> {
+        let mut bases = Vec::new();
+        for dot in dots {
+            if let WrittenContent::Base(base, hlc) = self.reference_writes[dot].content {
+                bases.push((base, hlc, *dot));
+            }
+        }
+        bases.sort_by_key(|(base, hlc, dot)| (base.is_default(), std::cmp::Reverse((*hlc, *dot))));
+        bases
+    }
+
     fn seen(&self, at: usize) -> BTreeSet<Dot> {
         let clock = self.replicas[at].clock();
         self.reference_writes.keys().copied().filter(|&dot| clock.covers(dot)).collect()
@@ -195,8 +221,7 @@ impl World {
             }
             let a = &self.reference_writes[dot];
             let b = &self.reference_writes[than];
-            let both_count =
-                a.content.kind() == Some(Kind::Counter) && b.content.kind() == Some(Kind::Counter);
+            let both_count = [a, b].iter().all(|write| matches!(write.content, WrittenContent::Amount(_)));
             both_count && a.key == b.key
         };
         let is_known = |dot: &&Dot| seen.contains(*dot) || seen.iter().any(|later| is_later(later, dot));
@@ -282,14 +307,23 @@ impl World {
                 }
                 WrittenContent::Element(element) => drop(elements.insert(element.clone())),
                 WrittenContent::Amount(by) => total += i128::from(*by),
-                WrittenContent::On | WrittenContent::Nothing => {}
+                WrittenContent::Base(..) | WrittenContent::On | WrittenContent::Nothing => {}
             }
         }
         siblings.sort_by_key(|s| std::cmp::Reverse((s.hlc, s.dot)));
         match kind {
             Kind::Register => KeyContent::Register { value: siblings[0].value.clone(), siblings },
             Kind::Set => KeyContent::Set(elements.into_iter().collect()),
-            Kind::Counter => KeyContent::Counter(total),
+            Kind::Counter => {
+                let bases = self.ranked_bases(dots);
+                let totals = Vec::from_iter(bases.iter().map(|(base, ..)| base.count() + total));
+                if totals.iter().any(|other| *other != totals[0]) {
+                    for ((_, hlc, dot), total) in bases.into_iter().zip(&totals) {
+                        siblings.push(Sibling { value: value(&total.to_string()), hlc, dot });
+                    }
+                }
+                KeyContent::Counter { total: totals.first().copied().unwrap_or(total), siblings }
+            }
             Kind::Flag => KeyContent::Flag,
             Kind::Map => unreachable!("no write brings one"),
         }

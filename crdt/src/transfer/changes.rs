@@ -6,6 +6,7 @@
 
 use crate::Part;
 use crate::cell::Cell;
+use crate::types::counter::counter_change;
 use crate::{Change, ChangeKind, Dot, Hlc, Kind, PartId, Sibling};
 use chinwag_base::{Key, Value};
 use std::collections::BTreeSet;
@@ -13,16 +14,15 @@ use std::collections::BTreeSet;
 /// A cell's content before transferred parts are merged into it. For a set, which may be large, only the
 /// affected elements.
 pub(crate) struct CellBeforeMerge {
-    had_counter: bool,
     was_on: bool,
     elements: BTreeSet<Value>,
-    total: i128,
+    total: Option<i128>,
     replaced: Vec<Sibling>,
 }
 
 impl CellBeforeMerge {
     pub(crate) fn of(cell: &Cell, removed: &[Part], new: &[&Part]) -> Self {
-        let total = cell.counter().map_or(0, |counter| counter.total());
+        let total = cell.counter_total();
         let mut elements = BTreeSet::new();
         for part in removed.iter().chain(new.iter().copied()) {
             if let Part::Element { element, .. } = part
@@ -31,14 +31,13 @@ impl CellBeforeMerge {
                 elements.insert(element.clone());
             }
         }
-        let had_counter = cell.counter().is_some_and(|counter| counter.is_live());
         // A repair may remove a damaged part and add it again.
         let is_replaced = |dot| {
             let is_it = |part: &Part| part.id() == PartId::Sibling(dot);
             removed.iter().any(is_it) && !new.iter().copied().any(is_it)
         };
         let replaced = cell.unleased_siblings(is_replaced);
-        CellBeforeMerge { had_counter, was_on: cell.is_on(), elements, total, replaced }
+        CellBeforeMerge { was_on: cell.is_on(), elements, total, replaced }
     }
 
     /// Appends to `changes` the differences that readers see between this snapshot and the cell `after`.
@@ -100,19 +99,11 @@ impl CellBeforeMerge {
     }
 
     fn counter_change(&self, after: &Cell, emit: &mut impl Emit) {
-        let total = after.counter().map_or(0, |counter| counter.total());
-        let is_live = after.counter().is_some_and(|counter| counter.is_live());
-        // A counter can appear or disappear while its total stays zero.
-        if is_live == self.had_counter && total == self.total {
-            return;
-        }
         // A transfer brings sums, and not the writes. So a reset is recognised only if it ends the counter.
-        let what = if self.had_counter && !is_live {
-            ChangeKind::Reset { taken: self.total.saturating_sub(total), total }
-        } else {
-            ChangeKind::Incremented { by: total.saturating_sub(self.total), total }
-        };
-        emit(what, None, None);
+        let what = counter_change(self.total, after.counter_total(), false);
+        if what != ChangeKind::NoEffect {
+            emit(what, None, None);
+        }
     }
 }
 

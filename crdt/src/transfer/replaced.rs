@@ -13,7 +13,7 @@ use crate::lease::Shown;
 use crate::store::CellStore;
 use crate::transfer::{Extent, Session, Slice, TransferContext, keys_after};
 use crate::types::counter::Share;
-use crate::{Cell, Clock, Expiry, KeyContent, Kind, Part, PartId, Row, expiry};
+use crate::{Cell, Clock, Dots, Expiry, KeyContent, Kind, Part, PartId, Row, expiry};
 use chinwag_base::Key;
 use std::collections::BTreeMap;
 
@@ -26,6 +26,8 @@ pub struct Replaced {
     pub was: KeyContent,
     /// The leases of the values in `was`.
     pub expiries: Vec<Expiry>,
+    /// The [increments](crate::Replica::increments) in `was`.
+    pub increments: Option<Dots>,
     /// Whether another write replaces the content. Otherwise the content is deleted, at least in part.
     pub is_overwritten: bool,
 }
@@ -113,9 +115,9 @@ impl CellStore {
         new: &[&Part],
         replaced: &mut Vec<Replaced>,
     ) {
-        // A new part takes nothing away, unless it is a counter's share, which can change or reset the total.
-        let is_share = |part: &&Part| matches!(part, Part::Share { .. });
-        if removed.is_empty() && !new.iter().any(is_share) {
+        // A new part takes nothing away, unless it is a counter's, which can change or reset the total.
+        let is_of_counter = |part: &&Part| matches!(part, Part::Share { .. } | Part::Base { .. });
+        if removed.is_empty() && !new.iter().any(is_of_counter) {
             return;
         }
         let before = self.lease_index().shown_without_ephemeral(key, cell);
@@ -145,7 +147,15 @@ impl CellStore {
         for was in reads {
             let expiries =
                 all_expiries.iter().filter(|expiry| was.kind() == Some(expiry.kind)).cloned().collect();
-            replaced.push(Replaced { key: key.clone(), was, expiries, is_overwritten: !is_deleted });
+            let counter = before.counter().filter(|_| was.kind() == Some(Kind::Counter));
+            let increments = counter.map(|counter| counter.last_increments().collect());
+            replaced.push(Replaced {
+                key: key.clone(),
+                was,
+                expiries,
+                increments,
+                is_overwritten: !is_deleted,
+            });
         }
     }
 }
@@ -172,9 +182,12 @@ impl Cell {
         set.iter().any(|(_, element)| !set_after.contains(element))
     }
 
-    /// Whether a reset has removed some of the counter's increments in `after`.
+    /// Whether a reset has removed the counter's base, or some of its increments, in `after`.
     fn is_reset_in(&self, after: &Cell) -> bool {
         let Some(counter) = self.counter() else { return false };
+        if !counter.bases.is_empty() && after.counter().is_none_or(|counter| counter.bases.is_empty()) {
+            return true;
+        }
         for (replica, share) in counter.shares() {
             let Some(run) = share.run else { continue };
             let share_after = after.counter().and_then(|counter| counter.share(replica));

@@ -14,19 +14,25 @@
 //! baselines) of one replica always replaces the earlier one, and a baseline of an earlier run doesn't affect
 //! a later one. Runs and baselines are ordered by (start, last), and merging takes the maximum: commutative,
 //! associative, idempotent.
+//!
+//! An import doesn't increment. It resets the counter, and gives it a [`base`], to which the runs add.
+
+pub(crate) mod base;
 
 use crate::compact_dot::Writer;
 use crate::delta::{CellDelta, TermBuilder};
-use crate::read::KeyContent;
+use crate::read::{KeyContent, Sibling};
 use crate::sorted_list::SortedList;
-use crate::{Dot, IncrementRun};
-use chinwag_base::{Digest, Key, ReplicaId};
+use crate::{ChangeKind, Dot, IncrementRun};
+use base::{Bases, StoredBase};
+use chinwag_base::{Digest, Key, ReplicaId, Value};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Counter {
     shares: SortedList<(Writer, Share)>,
+    pub(crate) bases: Bases,
 }
 
 /// One replica's contribution to a counter: the running sum of its increments, and its reset baseline. Never
@@ -41,24 +47,48 @@ pub(crate) struct Share {
 const SHARE_BYTES: usize = size_of::<Writer>() + size_of::<Share>();
 
 impl Counter {
-    /// Whether the counter has neither runs of increments nor reset baselines.
+    /// Whether the counter has no runs of increments, no reset baselines and no base.
     pub(crate) fn is_empty(&self) -> bool {
-        self.shares.is_empty()
+        self.shares.is_empty() && self.bases.is_empty()
     }
 
-    /// Whether some replica has increments that no reset has removed.
+    /// Whether the counter has a base, or increments that no reset has removed.
     pub(crate) fn is_live(&self) -> bool {
-        self.shares.iter().any(|(_, share)| share.run.is_some())
+        !self.bases.is_empty() || self.shares.iter().any(|(_, share)| share.run.is_some())
     }
 
-    /// The counter's value: the sum of all increments that no reset has removed.
-    /// It can't overflow: each share is below 2^65, and there are far fewer than 2^62 shares.
+    /// The counter's value: its winning base, and all increments that no reset has removed.
     pub(crate) fn total(&self) -> i128 {
-        self.shares.iter().map(|(_, share)| share.value()).fold(0, i128::saturating_add)
+        self.total_with(self.bases.winner())
+    }
+
+    /// It can't overflow: the base and each share are below 2^65, and there are far fewer than 2^62 shares.
+    fn total_with(&self, base: Option<&StoredBase>) -> i128 {
+        let base = base.map_or(0, |stored| stored.base.count());
+        self.shares.iter().map(|(_, share)| share.value()).fold(base, i128::saturating_add)
     }
 
     pub(crate) fn read(&self) -> Option<KeyContent> {
-        self.is_live().then(|| KeyContent::Counter(self.total()))
+        self.is_live().then(|| KeyContent::Counter { total: self.total(), siblings: self.siblings() })
+    }
+
+    /// The total under each base, the winner first. Empty unless the bases differ.
+    fn siblings(&self) -> Vec<Sibling> {
+        if !self.bases.differ() {
+            return Vec::new();
+        }
+        let sibling = |stored: &StoredBase| {
+            let total = self.total_with(Some(stored)).to_string();
+            let value = Value::new(total.as_bytes()).expect("a value, because it is a few digits");
+            Sibling { value, hlc: stored.hlc, dot: stored.dot() }
+        };
+        self.bases.ranked().into_iter().map(sibling).collect()
+    }
+
+    /// Each replica's last increment that the total includes. A replica that has applied these writes has all
+    /// increments of the total, because each carries its writer's running sum.
+    pub(crate) fn last_increments(&self) -> impl Iterator<Item = Dot> + '_ {
+        self.shares().filter_map(|(replica, share)| Some(Dot::new(replica, share.run?.last)))
     }
 
     /// Returns the writer's run of increments after the write `dot` adds `by`; starts a new run if the
@@ -128,9 +158,26 @@ impl Counter {
         }
     }
 
-    /// Recomputes the counter's digest from all replicas' shares.
+    /// Recomputes the counter's digest from its bases and all replicas' shares.
     pub(crate) fn digest(&self, key: &Key) -> Digest {
-        self.shares.iter().fold(Digest::EMPTY, |sum, (writer, share)| sum + share.term(key, writer.id()))
+        self.shares
+            .iter()
+            .fold(self.bases.digest(key), |sum, (writer, share)| sum + share.term(key, writer.id()))
+    }
+}
+
+/// The change that readers see between two totals. `None` stands for no counter, which differs from a total of
+/// zero. `is_reset` means that a reset is known to have caused the change.
+pub(crate) fn counter_change(before: Option<i128>, after: Option<i128>, is_reset: bool) -> ChangeKind {
+    if before == after {
+        return ChangeKind::NoEffect;
+    }
+    let total = after.unwrap_or(0);
+    let by = total.saturating_sub(before.unwrap_or(0));
+    if is_reset || after.is_none() {
+        ChangeKind::Reset { taken: by.saturating_neg(), total }
+    } else {
+        ChangeKind::Incremented { by, total }
     }
 }
 

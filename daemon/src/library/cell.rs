@@ -101,7 +101,7 @@ impl Content {
                 let concurrent = values.filter(|other| *other != value).collect();
                 Content::Register { value, concurrent }
             }
-            api::Content::Counter { count } => Content::Counter(count.0),
+            api::Content::Counter { count, .. } => Content::Counter(count.0),
             api::Content::Set { elements } => Content::Set(elements),
             api::Content::Flag { .. } => Content::Flag,
             api::Content::Map { fields } => {

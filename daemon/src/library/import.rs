@@ -82,8 +82,8 @@ impl<'a> Import<'a> {
         self
     }
 
-    /// Writes counters although not all members are in sync. Otherwise their keys are skipped, as
-    /// [`SkipReason::Counter`]. A counter doubles if another member imports it too while they are apart.
+    /// Writes counters although this member may lack some of their increments, which count twice if they arrive
+    /// later. Otherwise their keys are skipped, as [`SkipReason::Counter`].
     pub fn counters(mut self) -> Self {
         self.query.counters = true;
         self

@@ -209,7 +209,7 @@ fn a_counter_reset_survives_the_temporary_removal_of_a_member() {
     }
     world.connect_all();
     settle(&mut world);
-    assert_eq!(world.read(0, "n"), Some(chinwag_crdt::KeyContent::Counter(5)));
+    assert_eq!(world.read(0, "n"), Some(chinwag_crdt::KeyContent::counter(5)));
 }
 
 #[test]

@@ -18,7 +18,7 @@ fn queued_writes_share_a_commit() {
     // The first write gets an fsync of its own; the remaining writes share the second fsync.
     world.run(20 * MS);
     assert!(requests.iter().all(|r| world.written(*r).met));
-    assert_eq!(world.read(0, "n"), Some(KeyContent::Counter(500)));
+    assert_eq!(world.read(0, "n"), Some(KeyContent::counter(500)));
     assert_eq!(world.gossip(0).queued_entries(), 0);
 }
 
@@ -39,7 +39,7 @@ fn concurrent_increments_return_distinct_consecutive_sums() {
     assert_eq!(sums, (1_001..=1_500).collect::<Vec<i128>>());
     let both: Vec<i128> = world.written(waits).outcomes.iter().map(|o| sum(o) % 1_000_000).collect();
     assert_eq!(both, [1_501, 1_500]);
-    assert_eq!(world.read(0, "n"), Some(KeyContent::Counter(1_001_500)));
+    assert_eq!(world.read(0, "n"), Some(KeyContent::counter(1_001_500)));
 }
 
 #[test]
@@ -196,14 +196,14 @@ fn a_crash_loses_only_unacknowledged_writes() {
         let queued = world.write(0, vec![increment("n", 100)]);
         world.crash_with(0, survives);
         world.run(100 * MS);
-        assert_eq!(world.read(1, "n"), Some(KeyContent::Counter(1)), "it had not left");
+        assert_eq!(world.read(1, "n"), Some(KeyContent::counter(1)), "it had not left");
         world.start(0);
         world.connect_all();
         world.run(500 * MS);
         assert!(world.reply(unanswered).is_none() && world.reply(queued).is_none());
         let expected = if survives { 11 } else { 1 };
         for node in 0..3 {
-            assert_eq!(world.read(node, "n"), Some(KeyContent::Counter(expected)));
+            assert_eq!(world.read(node, "n"), Some(KeyContent::counter(expected)));
         }
         assert_eq!(world.digests().len(), 1);
     }
@@ -252,7 +252,7 @@ fn writes_to_a_full_disk_fail_and_never_reach_a_peer() {
     let again = world.write(0, vec![set("k", "after")]);
     world.run_until(3_000 * MS, "all agree again", |w| w.is_settled());
     assert_eq!(world.written(again).token, [dot(0, 1, 2)], "the dots of what never was are used again");
-    assert_eq!(world.read(0, "elsewhere"), Some(KeyContent::Counter(1)));
+    assert_eq!(world.read(0, "elsewhere"), Some(KeyContent::counter(1)));
 }
 
 fn nth_wait_mode(i: usize) -> Wait {

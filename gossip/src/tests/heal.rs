@@ -34,7 +34,7 @@ fn both_sides_of_a_partition_keep_their_writes() {
         let elements: Vec<_> = elements.iter().filter_map(|e| e.as_text()).collect();
         assert_eq!(elements, ["kept", "left", "old", "right"], "an add beats a concurrent remove");
         assert!(
-            matches!(world.read(node, "n"), Some(KeyContent::Counter(n)) if n >= 9),
+            matches!(world.read(node, "n"), Some(KeyContent::Counter { total: n, .. }) if n >= 9),
             "a reset spares what it missed"
         );
         assert!(
@@ -159,7 +159,7 @@ fn a_node_whose_disk_is_lost_gets_its_own_old_writes_back() {
     world.connect_all();
     world.run_until(1_000 * MS, "all is back", |w| w.is_settled());
     for node in 0..3 {
-        assert_eq!(world.read(node, "n"), Some(KeyContent::Counter(31)));
+        assert_eq!(world.read(node, "n"), Some(KeyContent::counter(31)));
         assert!(world.read(node, "k0").is_some());
     }
 }

@@ -26,7 +26,7 @@ fn a_write_reaches_all_members_by_push() {
     assert_eq!(world.count(pushed), 8);
     assert_eq!(world.traffic.pulled, 0);
     assert_eq!(world.traffic.by_name["push"], 4, "both entries share a frame");
-    assert_eq!(world.read(4, "app/visits"), Some(KeyContent::Counter(3)));
+    assert_eq!(world.read(4, "app/visits"), Some(KeyContent::counter(3)));
     // Anti-entropy never requests entries that were pushed, not even in later rounds.
     world.run(3_000 * MS);
     assert_eq!(world.traffic.pulled, 0);
@@ -216,7 +216,7 @@ fn a_wait_succeeds_once_enough_members_have_stored_the_write() {
     let request = ask(&mut world, Wait::Majority);
     world.run(3_000 * MS);
     assert!(!world.written(request).met);
-    assert_eq!(world.read(1, "n"), Some(KeyContent::Counter(8)));
+    assert_eq!(world.read(1, "n"), Some(KeyContent::counter(8)));
 }
 
 #[test]

@@ -192,7 +192,7 @@ fn assert_final_state_matches_writes(
     }
 
     let read = match world.read(0, "count") {
-        Some(KeyContent::Counter(n)) => n,
+        Some(KeyContent::Counter { total: n, .. }) => n,
         None => 0,
         other => panic!("{other:?}"),
     };

@@ -201,7 +201,7 @@ fn a_transfer_distinguishes_deleted_from_overwritten_values() {
     assert!(world.count(reported) > 0);
 
     let was = |key: &str| &replaced.iter().find(|replaced| replaced.key.as_str() == key).unwrap().was;
-    assert_eq!(was("n"), &KeyContent::Counter(7));
+    assert_eq!(was("n"), &KeyContent::counter(7));
     assert!(
         matches!(was("set"), KeyContent::Set(elements) if elements.len() == 2),
         "as it was, so that it can be written again"

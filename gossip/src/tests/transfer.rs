@@ -343,7 +343,7 @@ fn a_long_absent_member_keeps_its_writes_and_does_not_revive_deleted_values() {
         expected.extend(["k7", "m", "n", "set"].map(str::to_owned));
         expected.sort();
         assert_eq!(keys, expected);
-        assert_eq!(world.read(node, "n"), Some(KeyContent::Counter(1_000)));
+        assert_eq!(world.read(node, "n"), Some(KeyContent::counter(1_000)));
         let Some(KeyContent::Set(elements)) = world.read(node, "set") else { panic!("a set") };
         assert_eq!(elements.len(), 1);
     }

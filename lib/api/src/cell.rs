@@ -47,16 +47,25 @@ pub struct Cell {
     /// The version to pass to a conditional write. Every write to the key changes the version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<Digest>,
+    /// In an export, if the cell has a counter: the increments that it includes. They would count twice if
+    /// they arrived after an import of the cell.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub includes: Option<Token>,
 }
 
 impl Cell {
     /// A cell without a version and without an expiry.
     pub fn new(key: impl Into<String>, content: Content) -> Self {
-        let field = Vec::new();
-        let version = None;
-        let expires_unix_ms = None;
-        let ephemeral = false;
-        Cell { key: key.into(), field, content, version, expires_unix_ms, ephemeral, expiries: Vec::new() }
+        Cell {
+            key: key.into(),
+            field: Vec::new(),
+            content,
+            expires_unix_ms: None,
+            ephemeral: false,
+            expiries: Vec::new(),
+            version: None,
+            includes: None,
+        }
     }
 
     /// Sets the expiries of the cell's values.
@@ -135,6 +144,9 @@ pub enum Content {
     Counter {
         /// The sum.
         count: Count,
+        /// If concurrent imports differ: the sum under each of them, in decimal digits, the winner first.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        siblings: Vec<Sibling>,
     },
     /// A set's elements, sorted.
     Set {
@@ -159,6 +171,19 @@ pub enum Content {
 }
 
 impl Content {
+    /// A counter without a conflict.
+    pub const fn counter(count: i128) -> Self {
+        Content::Counter { count: Count(count), siblings: Vec::new() }
+    }
+
+    /// The concurrent values of a register or a counter, the winner first. Two or more are a conflict.
+    pub fn siblings(&self) -> &[Sibling] {
+        match self {
+            Content::Register { siblings, .. } | Content::Counter { siblings, .. } => siblings,
+            _ => &[],
+        }
+    }
+
     /// A register's value; `None` for another type.
     pub fn value(&self) -> Option<&Bytes> {
         if let Content::Register { value, .. } = self { Some(value) } else { None }
@@ -171,7 +196,7 @@ impl Content {
 
     /// A counter's sum; `None` for another type.
     pub fn count(&self) -> Option<i128> {
-        if let Content::Counter { count } = self { Some(count.0) } else { None }
+        if let Content::Counter { count, .. } = self { Some(count.0) } else { None }
     }
 
     /// A set's elements, sorted; `None` for another type.
@@ -224,7 +249,7 @@ impl Content {
     }
 }
 
-/// One of several concurrent values of a register.
+/// One of several concurrent values of a register or a counter.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sibling {
     /// The value.
@@ -339,6 +364,9 @@ pub struct CellsQuery {
     /// Include the `siblings` of registers even if they have only one value.
     #[serde(default, deserialize_with = "crate::paths::flag", skip_serializing_if = "std::ops::Not::not")]
     pub siblings: bool,
+    /// Give each cell with a counter its [`includes`](Cell::includes), as an export does.
+    #[serde(default, deserialize_with = "crate::paths::flag", skip_serializing_if = "std::ops::Not::not")]
+    pub includes: bool,
     /// The page size, capped by [`CELLS_PAGE_MAX`] and [`CELLS_PAGE_BYTES_MAX`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,

@@ -1,9 +1,9 @@
 //! Conversions from the types of the protocol crates to those of the API,
 //! for all layers that show stored values.
 
-use crate::{Bytes, Cell, CellKind, Content, Count, Expiry, Sibling};
-use chinwag_base::{Key, NodeId};
-use chinwag_crdt::{Dot, KeyContent, Kind, Lease, Replica};
+use crate::{Bytes, Cell, CellKind, Content, Count, Expiry, Sibling, Token};
+use chinwag_base::{Key, NodeId, ReplicaId, codec, hex};
+use chinwag_crdt::{Dot, Dots, KeyContent, Kind, Lease, Replica};
 
 /// The length of an [`id_suffix`].
 pub const ID_SUFFIX_CHARS: usize = 4;
@@ -24,20 +24,27 @@ pub fn to_api_cell(key: &Key, content: Content, expiries: &[chinwag_crdt::Expiry
 
 /// Converts a CRDT value to its API form. `author` returns the name of the member that wrote a dot.
 pub fn content(read: &KeyContent, siblings: bool, author: &dyn Fn(&Dot) -> String) -> Content {
+    let distinct = |all| {
+        let sibling = |s: &chinwag_crdt::Sibling| Sibling {
+            value: Bytes::from(&s.value),
+            origin: author(&s.dot),
+            at_unix_ms: s.hlc.millis(),
+            dot: dot_text(&s.dot),
+        };
+        chinwag_crdt::Sibling::distinct(all).into_iter().map(sibling).collect()
+    };
     match read {
         KeyContent::Register { value, siblings: all } => {
             // The values of a conflict are listed even without `siblings`.
             let is_listed = siblings || all.iter().any(|sibling| sibling.value != *value);
-            let listed = if is_listed { chinwag_crdt::Sibling::distinct(all) } else { Vec::new() };
-            let listed = listed.into_iter().map(|s| Sibling {
-                value: Bytes::from(&s.value),
-                origin: author(&s.dot),
-                at_unix_ms: s.hlc.millis(),
-                dot: dot_text(&s.dot),
-            });
-            Content::Register { value: value.into(), siblings: listed.collect() }
+            Content::Register {
+                value: value.into(),
+                siblings: if is_listed { distinct(all) } else { Vec::new() },
+            }
         }
-        KeyContent::Counter(sum) => Content::Counter { count: Count(*sum) },
+        KeyContent::Counter { total, siblings } => {
+            Content::Counter { count: Count(*total), siblings: distinct(siblings) }
+        }
         KeyContent::Set(elements) => Content::Set { elements: elements.iter().map(Bytes::from).collect() },
         KeyContent::Flag => Content::Flag { on: true },
         KeyContent::Map(fields) => {
@@ -66,6 +73,24 @@ pub fn dot_text(dot: &chinwag_crdt::Dot) -> String {
     format!("{}.{}:{}", dot.replica.node.short(), dot.replica.generation, dot.counter)
 }
 
+/// The dots of one write: its replica, and the first and last counter.
+pub type DotRange = (ReplicaId, u64, u64);
+
+/// The token of one write, whose dots are consecutive: its [`DotRange`], if any, in hexadecimal.
+pub fn write_token(dots: &[Dot]) -> Token {
+    let range: Option<DotRange> =
+        dots.first().zip(dots.last()).map(|(first, last)| (first.replica, first.counter, last.counter));
+    Token::from(hex::encode(&codec::encode(&range)))
+}
+
+/// The token that names these writes: the token of each, separated by commas.
+pub fn writes_token(dots: &Dots) -> Token {
+    if dots.is_empty() {
+        return write_token(&[]);
+    }
+    Token::from(Vec::from_iter(dots.iter().map(|dot| write_token(&[dot]).to_string())).join(","))
+}
+
 /// The last characters of a node id, which distinguish members of equal name.
 pub fn id_suffix(id: &NodeId) -> String {
     let text = id.to_string();
@@ -75,5 +100,6 @@ pub fn id_suffix(id: &NodeId) -> String {
 /// The line of an export that has the content of `key` in `replica`; `None` if the key is absent.
 pub fn exported_cell(replica: &Replica, key: &Key) -> Option<Cell> {
     let content = content(&replica.get(key)?, false, &|dot| dot.replica.node.short());
-    Some(to_api_cell(key, content, &replica.expiries(key)))
+    let includes = replica.increments(key).as_ref().map(writes_token);
+    Some(Cell { includes, ..to_api_cell(key, content, &replica.expiries(key)) })
 }

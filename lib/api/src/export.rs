@@ -133,12 +133,12 @@ fn number_of_lines(covered: &[u8]) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Content, Count, from_json};
+    use crate::{Content, from_json};
 
     fn cells() -> Vec<Cell> {
         let tricky = Content::Register { value: ",\"lines\":1\u{9b}".into(), siblings: Vec::new() };
         vec![
-            Cell::new("a", Content::Counter { count: Count(1) }),
+            Cell::new("a", Content::counter(1)),
             Cell::new("b", tricky),
             Cell::new("c", Content::Flag { on: true }),
         ]

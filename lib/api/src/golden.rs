@@ -105,8 +105,8 @@ fn each_reply_round_trips_its_golden_json() {
 #[test]
 fn a_cell_parses_without_its_schema_field() {
     let line = br#"{"key":"k","kind":"counter","count":"-9223372036854775809"}"#;
-    let count = Count(i128::from(i64::MIN) - 1);
-    assert_eq!(from_json::<Cell>(line), Ok(Cell::new("k", Content::Counter { count })));
+    let count = i128::from(i64::MIN) - 1;
+    assert_eq!(from_json::<Cell>(line), Ok(Cell::new("k", Content::counter(count))));
     let foreign = from_json::<Cell>(br#"{"schema":"chinwag.keys/1","keys":[]}"#).unwrap_err();
     assert_eq!(foreign, "it is chinwag.keys/1, and chinwag.cell/1 was expected");
 }

@@ -32,7 +32,7 @@ pub struct ImportQuery {
     /// It also lifts the limits on the length and the JSON values of a line.
     #[serde(deserialize_with = "crate::paths::flag", skip_serializing_if = "Not::not")]
     pub force: bool,
-    /// Write counters although not all members are in sync; see [`SkipReason::Counter`].
+    /// Write counters although their increments may still arrive; see [`SkipReason::Counter`].
     #[serde(deserialize_with = "crate::paths::flag", skip_serializing_if = "Not::not")]
     pub counters: bool,
     /// Save the overwritten values first, in [`Imported::undo_file`].
@@ -160,8 +160,8 @@ pub enum SkipReason {
     Reserved,
     /// A pair from Consul has flags. Its value is written without them.
     ConsulFlags,
-    /// The key is or contains a counter, and not all members are in sync. A counter is written as an
-    /// increment, so it would double if another member imported it too. The whole key is left as it is.
+    /// The key is or contains a counter, which may include increments that this member lacks. They would count
+    /// twice when they arrive. The whole key is left as it is.
     Counter,
 }
 

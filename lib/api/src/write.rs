@@ -117,6 +117,17 @@ pub enum WriteOp {
         /// The increment; negative for a decrement.
         by: i64,
     },
+    /// Gives a counter a value, as an import does. Concurrent increments add to it, and concurrent bases count
+    /// once.
+    Base {
+        /// The key.
+        key: String,
+        /// The value, whose size is below 2^64.
+        count: Count,
+        /// Lose to each concurrent base that is no default.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        default: bool,
+    },
     /// Adds elements to a set.
     #[serde(rename = "sadd")]
     Add {
@@ -152,6 +163,7 @@ impl WriteOp {
             "set" => Some(&["key", "value", "value_base64"]),
             "del" => Some(&["key", "kind"]),
             "incr" => Some(&["key", "by"]),
+            "base" => Some(&["key", "count", "default"]),
             "sadd" | "srem" => Some(&["key", "elements"]),
             "enable" | "disable" => Some(&["key"]),
             _ => None,
@@ -164,6 +176,7 @@ impl WriteOp {
             WriteOp::Set { key, .. }
             | WriteOp::Del { key, .. }
             | WriteOp::Incr { key, .. }
+            | WriteOp::Base { key, .. }
             | WriteOp::Add { key, .. }
             | WriteOp::Rm { key, .. }
             | WriteOp::Enable { key }
@@ -188,7 +201,7 @@ pub struct Operation {
     /// For `set`, `sadd` and `enable`: the value expires when the daemon that accepted the write stops.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ephemeral: bool,
-    /// Write beside the register's present values and the key's other types, as a concurrent writer would.
+    /// Write beside the key's present values and its other types, as a concurrent writer would.
     /// An import restores a conflict in this way.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub concurrent: bool,
@@ -246,6 +259,8 @@ struct OperationForm {
     value_base64: Option<Base64>,
     kind: Option<Kind>,
     by: Option<i64>,
+    count: Option<Count>,
+    default: Option<bool>,
     elements: Option<Vec<Bytes>>,
     #[serde(default)]
     field: Vec<String>,
@@ -264,6 +279,7 @@ enum OpName {
     Set,
     Del,
     Incr,
+    Base,
     Sadd,
     Srem,
     Enable,
@@ -274,7 +290,7 @@ impl TryFrom<OperationForm> for Operation {
     type Error = &'static str;
     fn try_from(form: OperationForm) -> Result<Self, Self::Error> {
         let OperationForm { key, field, ttl_ms, ephemeral, concurrent, condition, .. } = form;
-        let OperationForm { mut kind, mut by, mut elements, .. } = form;
+        let OperationForm { mut kind, mut by, mut count, mut default, mut elements, .. } = form;
         let mut value = match (form.value, form.value_base64) {
             (Some(_), Some(_)) => return Err("`value` and `value_base64` exclude each other"),
             (text, base64) => text.map(String::into_bytes).or(base64.map(|base64| base64.0)),
@@ -283,6 +299,10 @@ impl TryFrom<OperationForm> for Operation {
             OpName::Set => WriteOp::Set { key, value: value.take().ok_or("missing field `value`")?.into() },
             OpName::Del => WriteOp::Del { key, kind: kind.take() },
             OpName::Incr => WriteOp::Incr { key, by: by.take().ok_or("missing field `by`")? },
+            OpName::Base => {
+                let count = count.take().ok_or("missing field `count`")?;
+                WriteOp::Base { key, count, default: default.take().unwrap_or(false) }
+            }
             OpName::Sadd => {
                 WriteOp::Add { key, elements: elements.take().ok_or("missing field `elements`")? }
             }
@@ -290,7 +310,8 @@ impl TryFrom<OperationForm> for Operation {
             OpName::Enable => WriteOp::Enable { key },
             OpName::Disable => WriteOp::Disable { key },
         };
-        if value.is_some() || kind.is_some() || by.is_some() || elements.is_some() {
+        let has_counter_field = by.is_some() || count.is_some() || default.is_some();
+        if value.is_some() || kind.is_some() || has_counter_field || elements.is_some() {
             return Err("an operation has a field of another operation");
         }
         Ok(Operation { op, field, ttl_ms, ephemeral, concurrent, condition })
@@ -527,6 +548,13 @@ pub enum Outcome {
         /// The new sum.
         count: Count,
     },
+    /// A counter was given a base.
+    Base {
+        /// The key.
+        key: String,
+        /// The base.
+        count: Count,
+    },
     /// Elements were added to a set.
     #[serde(rename = "sadd")]
     Add {
@@ -580,7 +608,11 @@ impl Outcome {
         match self {
             Outcome::Del { changed, .. } | Outcome::Disable { changed, .. } => *changed,
             Outcome::Rm { removed, .. } => *removed > 0,
-            Outcome::Set { .. } | Outcome::Incr { .. } | Outcome::Add { .. } | Outcome::Enable { .. } => true,
+            Outcome::Set { .. }
+            | Outcome::Incr { .. }
+            | Outcome::Base { .. }
+            | Outcome::Add { .. }
+            | Outcome::Enable { .. } => true,
         }
     }
 }

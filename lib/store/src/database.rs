@@ -222,9 +222,11 @@ pub(crate) fn create_filled(
     })
 }
 
-/// Changes the format number of a database.
-pub(crate) fn set_format(path: &Path, from: u64, to: u64) -> Result<(), StoreError> {
-    let db = open_database(path, 0, from)?;
+/// Changes the format number of a database whose pages are intact. A damaged row is left to the start, which
+/// salvages the others.
+pub(crate) fn set_format(path: &Path, to: u64) -> Result<(), StoreError> {
+    read_guarded(path, || verify_pages(path).map(drop))?;
+    let db = reopen_database(path, 0)?;
     read_guarded(path, || {
         let mut txn = db.begin_write()?;
         txn.set_quick_repair(true);

@@ -13,13 +13,14 @@
 //! never uses files that a committed migration is about to replace. (Garage converts each stored value as it
 //! is read; here the old program can take over again after a failure.)
 
+use crate::database::blocks::{BadBlocks, BlockReader};
 use crate::database::{file_format, set_format};
 use crate::error::{ErrorKind, StoreError, format_mismatch};
 use crate::layout::{DataFile, FIRST_FORMAT, FileGroup, Kind, OwnFile, own_files};
 use chinwag_api::human;
 use chinwag_os::fs::{create_private_dir, free_bytes, open_private, rename, replace, sync_dir};
-use std::fs::{self, File};
-use std::io;
+use std::fs;
+use std::io::{self, BufReader, Write as _};
 use std::path::{Path, PathBuf};
 
 /// Converts a copy of one file to the next format, except for its number. It gets each file, and ignores
@@ -27,7 +28,10 @@ use std::path::{Path, PathBuf};
 type MigrationStep = fn(&Path) -> Result<(), StoreError>;
 
 /// The steps from [`FIRST_FORMAT`] on. A released step never changes.
-const STEPS: &[MigrationStep] = &[];
+const STEPS: &[MigrationStep] = &[
+    // Format 12 adds the bases of counters, and changes no row.
+    |_| Ok(()),
+];
 /// The format that this build writes.
 pub(crate) const FORMAT: u64 = FIRST_FORMAT + STEPS.len() as u64;
 
@@ -98,8 +102,7 @@ fn migrate_by(dir: &Path, steps: &[MigrationStep]) -> Result<(), StoreError> {
 fn convert(file: &Path, from: u64, copies: &Path, steps: &[MigrationStep]) -> Result<(), StoreError> {
     let copy_of = |file: &Path| copies.join(file.file_name().unwrap_or_default());
     for file in with_journal(file) {
-        let copy = || io::copy(&mut File::open(&file)?, &mut open_private(&copy_of(&file))?);
-        copy().map_err(conversion_failed(&file))?;
+        copy_blocks(&file, &copy_of(&file)).map_err(conversion_failed(&file))?;
     }
     let copy = copy_of(file);
     for (format, step) in (FIRST_FORMAT..).zip(steps).filter(|(format, _)| *format >= from) {
@@ -107,10 +110,21 @@ fn convert(file: &Path, from: u64, copies: &Path, steps: &[MigrationStep]) -> Re
         match split_at_number(&copy) {
             Some((head, _, tail)) => replace(&copy, &[head, (format + 1).to_string().into(), tail].concat())
                 .map_err(conversion_failed(file))?,
-            None => set_format(&copy, format, format + 1)?,
+            None => set_format(&copy, format + 1)?,
         }
     }
     Ok(())
+}
+
+/// Copies a file with zeros for its bad blocks, as a start would read it. Checksums show what that has cost.
+fn copy_blocks(file: &Path, copy: &Path) -> io::Result<()> {
+    const BUFFER_BYTES: usize = 1024 * 1024;
+    let mut copy = open_private(copy)?;
+    if !is_database(file) {
+        return copy.write_all(&BlockReader::read_filled(file)?);
+    }
+    let blocks = BlockReader::open(file, BadBlocks::AsZeros)?;
+    io::copy(&mut BufReader::with_capacity(BUFFER_BYTES, blocks), &mut copy).map(drop)
 }
 
 /// Discards an uncommitted migration, and moves the files of a committed one into place.

@@ -7,6 +7,7 @@
 
 use crate::error::{ErrorKind, StoreError, format_mismatch};
 use crate::format::{FORMAT, stated_format};
+use crate::layout::FIRST_FORMAT;
 use crate::plain_file;
 use chinwag_base::limits::MEMBERS_FILE_BYTES_MAX;
 use chinwag_base::{DiskError, OverlayId, codec};
@@ -14,6 +15,7 @@ use chinwag_membership::StoredMembers;
 use chinwag_os::fs::{replace, sync_dir};
 use chinwag_os::task::spawn_blocking;
 use std::io;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,15 +28,22 @@ const RETRY_AFTER: Duration = Duration::from_secs(2);
 
 /// The first line of the file.
 pub(crate) fn header() -> Vec<u8> {
-    format!("chinwag members {FORMAT}\n").into()
+    header_of(FORMAT)
 }
+
+fn header_of(format: u64) -> Vec<u8> {
+    format!("chinwag members {format}\n").into()
+}
+
+/// The formats that have this layout. `doctor` reads the file before a start has converted it.
+const FORMATS: RangeInclusive<u64> = FIRST_FORMAT..=FORMAT;
 
 /// Reads the members of `overlay`. `None` if the file is missing, or is left from another overlay.
 ///
 /// # Errors
 /// If the file can't be read, has another format or is damaged. The file is left unchanged.
 pub(crate) fn read(path: &Path, overlay: OverlayId) -> Result<Option<StoredMembers>, StoreError> {
-    if let Some(found) = stated_format(path).filter(|found| *found != FORMAT) {
+    if let Some(found) = stated_format(path).filter(|found| !FORMATS.contains(found)) {
         return Err(format_mismatch(path, found, FORMAT));
     }
     let bytes = match plain_file::read(path, MEMBERS_FILE_BYTES_MAX) {
@@ -62,7 +71,10 @@ pub(crate) fn write(path: &Path, overlay: OverlayId, members: &StoredMembers) ->
 }
 
 pub(crate) fn decode(bytes: &[u8]) -> Result<(OverlayId, StoredMembers), String> {
-    let rest = bytes.strip_prefix(&header()[..]).ok_or("it is not a members file")?;
+    let rest = FORMATS
+        .into_iter()
+        .find_map(|format| bytes.strip_prefix(&header_of(format)[..]))
+        .ok_or("it is not a members file")?;
     let (sum, body) = rest.split_first_chunk::<4>().ok_or("it is truncated")?;
     if crc32fast::hash(body) != u32::from_le_bytes(*sum) {
         return Err("its checksum is wrong".into());

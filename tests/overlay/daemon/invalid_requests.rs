@@ -194,7 +194,7 @@ async fn slow_watcher_gets_a_reset_for_missed_changes() {
             // A watch's reset (its notice of missed changes) is followed by the current cells: all keys with
             // their values. Later changes may repeat their content, but none is lost.
             WatchItem::Cell(cell) => {
-                let Content::Counter { count: now } = cell.content else { panic!("{cell:?}") };
+                let Content::Counter { count: now, .. } = cell.content else { panic!("{cell:?}") };
                 count = count.max(now);
             }
             other => panic!("{other:?}"),

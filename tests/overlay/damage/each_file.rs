@@ -10,7 +10,7 @@ mod export;
 mod peers;
 
 use chinwag_api::file::CHUNK_BYTES;
-use chinwag_api::{CheckQuery, Content, Count, Kind, WriteOp};
+use chinwag_api::{CheckQuery, Content, Kind, WriteOp};
 use chinwag_harness::files::copy_dir;
 use chinwag_harness::random::{Rng, random_bytes};
 use chinwag_harness::settings;
@@ -156,7 +156,7 @@ impl Overlay {
 
         self.keys
             .insert("set".into(), Some(Content::Set { elements: ["a", "b", "c"].map(Into::into).into() }));
-        self.keys.insert("count".into(), Some(Content::Counter { count: Count(7) }));
+        self.keys.insert("count".into(), Some(Content::counter(7)));
     }
 
     async fn write(&mut self, ops: Vec<WriteOp>) {

@@ -1,6 +1,6 @@
 //! How a daemon handles a damaged, lost or restored store.
 
-use chinwag_api::{Content, Count, Kind};
+use chinwag_api::{Content, Kind};
 use chinwag_harness::files::copy_dir;
 use chinwag_harness::settings::can_run;
 use chinwag_harness::{
@@ -178,7 +178,7 @@ async fn data_directory_restored_from_a_backup_loses_no_write() {
         assert_eq!(daemon.get("k").await, Ok(register("2")), "{}", daemon.name);
         assert_eq!(daemon.get("new").await, Ok(register("v")));
         assert_eq!(daemon.get("first").await, Ok(register("v")));
-        assert_eq!(daemon.get("n").await, Ok(Content::Counter { count: Count(111) }));
+        assert_eq!(daemon.get("n").await, Ok(Content::counter(111)));
         assert_eq!(daemon.get("s").await, Ok(Content::Set { elements: vec!["kept".into(), "later".into()] }));
     }
 }

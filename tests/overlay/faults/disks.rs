@@ -1,6 +1,6 @@
 //! Disks that lose, refuse or damage data, while the overlay continues.
 
-use chinwag_api::{Bytes, Content, Count, Failure, Kind, MemberState, Wait, WriteRequest};
+use chinwag_api::{Bytes, Content, Failure, Kind, MemberState, Wait, WriteRequest};
 use chinwag_harness::disk::Tmpfs;
 use chinwag_harness::random::Rng;
 use chinwag_harness::settings::is_long_run;
@@ -25,7 +25,7 @@ async fn assert_has_test_values(daemons: &[&Daemon], fills: usize) {
     for daemon in daemons {
         let Ok(Content::Set { elements }) = daemon.get("s").await else { panic!("a set") };
         assert_eq!(elements.len(), fills, "{}", daemon.name);
-        let count = Content::Counter { count: Count(fills as i128) };
+        let count = Content::counter(fills as i128);
         assert_eq!(daemon.get("n").await, Ok(count), "{}", daemon.name);
         assert_eq!(daemon.status().await.keys as usize, fills + 2, "{}", daemon.name);
     }
@@ -92,7 +92,7 @@ impl WrittenValues {
         assert!(self.durable.is_subset(&elements), "{} lacks {:?}", daemon.name, &self.durable - &elements);
         let unexpected = &(&elements - &self.durable) - &self.uncertain;
         assert!(unexpected.is_empty(), "{} has {unexpected:?}", daemon.name);
-        let count = Content::Counter { count: Count(elements.len() as i128) };
+        let count = Content::counter(elements.len() as i128);
         assert_eq!(daemon.get("n").await?, count, "the operations of a write are atomic");
         for name in elements {
             let key = format!("k/{}", String::from_utf8_lossy(name.as_bytes()));

@@ -1,6 +1,6 @@
 //! Replication of writes between members.
 
-use chinwag_api::{CellQuery, Content, Count, Kind, Wait, WriteRequest};
+use chinwag_api::{CellQuery, Content, Kind, Wait, WriteRequest};
 use chinwag_harness::http::{get, send_request};
 use chinwag_harness::{
     TIMEOUT, TestEnv, add, del, ensure, eventually, eventually_with_timeout, incr, register, rm, set,
@@ -31,7 +31,7 @@ async fn three_daemons_join_by_invite_and_converge() {
     gamma.write_everywhere(vec![add("hosts", &["a", "b", "c"]), rm("hosts", &["b"])]).await;
     for daemon in all {
         assert_eq!(daemon.get("greeting").await, Ok(register("hello")), "{}", daemon.name);
-        assert_eq!(daemon.get("visits").await, Ok(Content::Counter { count: Count(3) }));
+        assert_eq!(daemon.get("visits").await, Ok(Content::counter(3)));
         assert_eq!(daemon.get("hosts").await, Ok(Content::Set { elements: vec!["a".into(), "c".into()] }));
         assert_eq!(daemon.get("gone").await.unwrap_err().kind, Kind::NoSuchKey);
         assert_eq!(daemon.status().await.keys, 3);

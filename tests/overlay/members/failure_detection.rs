@@ -2,7 +2,7 @@
 
 use crate::support::history::{Answer, History};
 use chinwag_api::client::{EventItem, Events};
-use chinwag_api::{Content, Count, MemberState, WriteRequest};
+use chinwag_api::{Content, MemberState, WriteRequest};
 use chinwag_harness::settings::is_machine_idle;
 use chinwag_harness::{TestEnv, add, ensure, eventually, incr, register, set, wait_converged};
 use std::collections::BTreeMap;
@@ -91,7 +91,7 @@ async fn killed_member_is_declared_down_and_restarts_with_acknowledged_writes() 
     let seen = alpha.member("gamma").await.unwrap();
     assert!(seen.generation > generation, "{} is not after {generation}", seen.generation);
     for daemon in [&alpha, &beta, &gamma] {
-        assert_eq!(daemon.get("n").await, Ok(Content::Counter { count: Count(20) }), "{}", daemon.name);
+        assert_eq!(daemon.get("n").await, Ok(Content::counter(20)), "{}", daemon.name);
         assert_eq!(daemon.get("last/19").await, Ok(register("v")));
         assert_eq!(daemon.get("meanwhile").await, Ok(register("yes")));
         assert_eq!(daemon.status().await.keys, 22);

@@ -146,7 +146,7 @@ fn kinds_in(content: &Content) -> Vec<String> {
 fn printed(content: &Content) -> Value {
     match content {
         Content::Register { value, .. } => json!(value),
-        Content::Counter { count } => json!(count),
+        Content::Counter { count, .. } => json!(count),
         Content::Set { elements } => json!(elements),
         Content::Flag { on } => json!(on),
         Content::Map { fields } => {

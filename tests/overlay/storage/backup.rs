@@ -216,29 +216,102 @@ async fn members_that_restore_while_they_are_apart_double_no_counter() {
     let env = TestEnv::new();
     let [mut ada, mut bob] = pair_after_a_mistake(&env).await;
     bob.shut_down().await;
-    assert_transcript(
-        &env,
-        "
-        $ chinwag -n ada data restore latest '*' --force
-        1 key restored from [..] · 2 keys incomplete
-        ! skipped keys with a counter: user and visits
-        !   not all members are in sync, and a counter doubles if another one writes it too
-        !   try: chinwag -n ada wait && chinwag -n ada data restore 2[..]*[..] --force
-        !    or: chinwag -n ada data restore 2[..]*[..] --force --counters    on one member only
-        ? 1
-        $ chinwag -n ada data restore latest '*' --counters
-        2 keys restored from [..] · 1 unchanged
-        ",
-    )
-    .await;
+    env.run_all("ada", &["data restore latest *"]).await;
     ada.shut_down().await;
     bob.restart().await;
-    env.run("-n bob data restore latest *").await.exits(1).assert_stderr("user and visits");
+    env.run_all("bob", &["data restore latest *"]).await;
 
     ada.restart().await;
     wait_converged(&[&ada, &bob]).await;
-    env.run_all("bob", &["data restore latest * --wait all"]).await;
     assert_counters_are_restored(&env).await;
+    assert_eq!(env.run("-n ada keys --conflicts").await.out, "");
+}
+
+#[tokio::test]
+async fn an_export_with_increments_that_this_member_lacks_skips_only_those_counters() {
+    let env = TestEnv::new();
+    let [mut ada, mut bob] = pair_after_a_mistake(&env).await;
+    env.run_all("ada", &["data restore latest * --wait all"]).await;
+    ada.shut_down().await;
+    env.run_all("bob", &["incr visits 5", "data export -o all"]).await;
+    bob.shut_down().await;
+    ada.restart().await;
+    env.run_all("ada", &["del user"]).await;
+    assert_transcript(
+        &env,
+        "
+        $ chinwag -n ada data import all --existing overwrite
+        1 key imported · 1 unchanged · 1 key incomplete[..]
+        ! skipped keys with a counter: visits
+        !   they may include increments that this member lacks, which would count twice
+        !   try: chinwag -n ada wait && chinwag -n ada data import all --existing overwrite
+        !    or: chinwag -n ada data import all --existing overwrite --counters    if no other member has such increments
+        ? 1
+        ",
+    )
+    .await;
+
+    bob.restart().await;
+    wait_converged(&[&ada, &bob]).await;
+    assert_eq!(env.run("-n ada get visits").await.out.trim(), "105");
+    assert_eq!(env.run("-n bob get user --field logins").await.out.trim(), "5");
+}
+
+#[tokio::test]
+async fn imports_at_one_moment_give_their_counter() {
+    let env = TestEnv::new();
+    let [ada, bob] = pair_after_a_mistake(&env).await;
+    for round in 0..10 {
+        let line = format!(r#"{{"key":"stock{round}","kind":"counter","count":100}}"#);
+        std::fs::write(env.path().join("seed"), line).unwrap();
+        let import = async |name: &str| env.run_all(name, &["data import seed --existing skip"]).await;
+        tokio::join!(import("ada"), import("bob"));
+        wait_converged(&[&ada, &bob]).await;
+        assert_eq!(env.run(&format!("-n ada get stock{round}")).await.out.trim(), "100");
+    }
+}
+
+#[tokio::test]
+async fn different_imports_of_a_counter_are_a_conflict_that_a_default_loses() {
+    let env = TestEnv::new();
+    let [mut ada, mut bob] = pair_after_a_mistake(&env).await;
+    for count in [7, 100] {
+        let line = format!(r#"{{"key":"stock","kind":"counter","count":{count}}}"#);
+        std::fs::write(env.path().join(count.to_string()), line).unwrap();
+    }
+    bob.shut_down().await;
+    env.run_all("ada", &["data import 7 --counters"]).await;
+    ada.shut_down().await;
+    bob.restart().await;
+    env.run_all("bob", &["data import 100 --counters --existing skip", "incr stock"]).await;
+    ada.restart().await;
+    wait_converged(&[&ada, &bob]).await;
+
+    for daemon in [&ada, &bob] {
+        daemon.wait_for_events("conflict", 1).await;
+    }
+    assert_transcript(
+        &env,
+        "
+        $ chinwag -n bob get stock
+        8
+        ! 2 values are in conflict: chinwag -n bob get stock --siblings
+        ! To replace them with one value: printf %s [..] | chinwag -n bob data batch
+        $ chinwag -n bob get stock --siblings
+        VALUE[..]ORIGIN[..]WRITTEN
+        \"8\"[..]ada[..]
+        \"101\"[..]bob[..]
+        ! To replace them with one value: printf %s [..] | chinwag -n bob data batch
+        ",
+    )
+    .await;
+
+    let hint = env.run("-n bob get stock").await.err;
+    let (_, command) = hint.split_once("one value: ").unwrap();
+    let command = command.replace("| chinwag", &format!("| {}", chinwag_harness::program().display()));
+    assert!(env.command("sh").args(["-c", &command]).status().unwrap().success(), "{command}");
+    let resolved = env.run("-n bob get stock").await.exits(0);
+    assert_eq!([resolved.out.trim(), resolved.err.trim()], ["8", ""]);
 }
 
 #[tokio::test]
@@ -253,7 +326,7 @@ async fn members_that_are_in_sync_restore_a_counter_once() {
 }
 
 #[tokio::test]
-async fn only_the_member_that_wrote_an_undo_file_imports_its_counters_while_another_is_off() {
+async fn members_that_import_one_undo_file_while_they_are_apart_double_no_counter() {
     let env = TestEnv::new();
     let [mut ada, mut bob] = pair_after_a_mistake(&env).await;
     let listed = env.run("-n ada data snapshots --json").await.exits(0).json();
@@ -263,7 +336,7 @@ async fn only_the_member_that_wrote_an_undo_file_imports_its_counters_while_anot
     env.run_all("ada", &[&undo]).await;
     ada.shut_down().await;
     bob.restart().await;
-    env.run(&format!("-n bob {undo}")).await.exits(1).assert_stderr(" --existing skip --counters");
+    env.run_all("bob", &[&undo]).await;
 
     ada.restart().await;
     wait_converged(&[&ada, &bob]).await;

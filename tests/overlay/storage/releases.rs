@@ -39,11 +39,13 @@ fn contents(dir: &Path) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
     all
 }
 
-/// The lines of an export without what depends on the time or on the other lines.
+/// The lines of an export without what depends on the time, on the other lines, or on the release.
 fn cells(export: &str) -> Vec<Value> {
     let cell = |line| {
         let mut cell: Value = serde_json::from_str(line).unwrap();
-        cell.as_object_mut().unwrap().retain(|name, _| !["checksum", "lines"].contains(&name.as_str()));
+        cell.as_object_mut()
+            .unwrap()
+            .retain(|name, _| !["checksum", "lines", "includes"].contains(&name.as_str()));
         cell
     };
     let is_lasting = |cell: &Value| !["ephemeral", "leased"].contains(&cell["key"].as_str().unwrap());
@@ -63,6 +65,9 @@ async fn the_data_directory_of_each_release_opens_with_all_that_it_had() {
         let env = unpack(release);
         fs::rename(env.path().join("data"), env.data_dir("a")).unwrap();
         let read = |path: &str| fs::read(env.path().join(path)).unwrap();
+        let data = env.data_dir("a");
+        let doctor = env.cli(["doctor", "--data", data.to_str().unwrap()]).await.exits(1);
+        assert!(doctor.out.starts_with("✗ daemon") && doctor.err.starts_with("1 problem"), "{doctor:?}");
         let a = env.start("a").await;
 
         let expected = cells(str::from_utf8(&read("keys.jsonl")).unwrap());

@@ -182,7 +182,7 @@ fn unexpected_elements(
 fn check_counter(key: &str, by: &[(i64, Answer)], state: &BTreeMap<String, Content>) -> Option<String> {
     let read = match state.get(key) {
         None => 0,
-        Some(Content::Counter { count }) => count.0,
+        Some(Content::Counter { count, .. }) => count.0,
         Some(other) => return Some(format!("{key}: a counter is {other:?}")),
     };
     let of = |wanted| by.iter().filter(move |(_, answer)| *answer == wanted).map(|(by, _)| i128::from(*by));
@@ -219,7 +219,6 @@ mod tests {
         let sums: Vec<i128> = (-999..999).filter(|sum| is_subset_sum(*sum, &[63, -130, 0, 64])).collect();
         assert_eq!(sums, [-130, -67, -66, -3, 0, 63, 64, 127]);
     }
-    use chinwag_api::Count;
     use chinwag_harness::register;
 
     fn state(cells: &[(&str, Content)]) -> BTreeMap<String, Content> {
@@ -231,7 +230,7 @@ mod tests {
     }
 
     fn counter(count: i128) -> Content {
-        Content::Counter { count: Count(count) }
+        Content::counter(count)
     }
 
     #[test]

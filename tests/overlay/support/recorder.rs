@@ -228,7 +228,7 @@ fn read_of(content: &Content) -> KeyContent {
             }
             KeyContent::Register { value: value(winner), siblings }
         }
-        Content::Counter { count } => KeyContent::Counter(count.0),
+        Content::Counter { count, .. } => KeyContent::counter(count.0),
         Content::Set { elements } => KeyContent::Set(elements.iter().map(value).collect()),
         Content::Flag { .. } => KeyContent::Flag,
         Content::Map { fields } => {
@@ -250,6 +250,7 @@ fn ops_of(op: &WriteOp) -> Vec<Op> {
         WriteOp::Incr { key, by } => vec![Op::Increment { key: of(key), by: *by }],
         WriteOp::Add { key, elements } => each(elements, &|element| Op::Add { key: of(key), element }),
         WriteOp::Enable { key } => vec![Op::Enable { key: of(key) }],
+        WriteOp::Base { .. } => panic!("no recorded client imports a counter"),
         WriteOp::Disable { key } => vec![Op::Disable { key: of(key) }],
         WriteOp::Rm { key, elements } => each(elements, &|element| Op::Remove { key: of(key), element }),
     }

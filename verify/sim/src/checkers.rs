@@ -35,6 +35,7 @@ pub mod endless_work;
 pub mod erasure;
 pub mod eviction;
 pub mod false_death;
+pub mod imports;
 pub mod incarnations;
 pub mod known;
 pub mod lasting_difference;
@@ -68,6 +69,7 @@ pub use endless_work::EndlessWork;
 pub use erasure::Erasure;
 pub use eviction::Eviction;
 pub use false_death::FalseDeath;
+pub use imports::Imports;
 pub use incarnations::Incarnations;
 pub use known::KnownWrites;
 pub use lasting_difference::LastingDifference;
@@ -128,6 +130,7 @@ pub fn all(time_limits: TimeLimits) -> Checkers {
         Box::new(SetFull::default()),
         Box::new(Resurrection::default()),
         Box::new(Counters::default()),
+        Box::new(Imports::default()),
         Box::new(Convergence::new(time_limits.clone())),
         Box::new(Tokens::default()),
         Box::new(Incarnations::default()),

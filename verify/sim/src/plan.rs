@@ -453,6 +453,10 @@ pub enum PlannedOp {
     Tally(u32),
     /// Reset `tally/KEY`.
     ResetTally(u32),
+    /// Give the counter `stock/KEY` a base, as an import does.
+    Import(u32),
+    /// Add 1 to `stock/KEY`.
+    Restock(u32),
     /// Write a new key under `ttl/`, with a ttl of this many milliseconds.
     Ttl(u64),
     /// Write a new key under `large/`, with a value of this many bytes.

@@ -339,7 +339,7 @@ fn describe_read(read: &KeyContent) -> String {
         KeyContent::Register { siblings, .. } => {
             siblings.iter().map(|s| text(&s.value)).collect::<Vec<_>>().join(" | ")
         }
-        KeyContent::Counter(total) => total.to_string(),
+        KeyContent::Counter { total, .. } => total.to_string(),
         KeyContent::Set(elements) => {
             format!("{{{}}}", elements.iter().map(text).collect::<Vec<_>>().join(", "))
         }

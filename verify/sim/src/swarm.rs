@@ -9,6 +9,7 @@ mod catch_up;
 pub(crate) mod decisions;
 mod files;
 mod households;
+mod imports;
 mod lan;
 mod laptops;
 mod metered;
@@ -97,6 +98,9 @@ pub fn draw(seed: u64, overrides: &Overrides) -> Plan {
         }
         if decisions::has_returns(seed) {
             decisions::draw_returns(&mut plan);
+        }
+        if seed >= imports::FIRST_SEED {
+            imports::draw(&mut plan);
         }
     }
     plan

@@ -303,6 +303,7 @@ fn describe_op(op: &chinwag_crdt::Op) -> String {
         Op::Set { key, value } => format!("set {key} {}", text(value)),
         Op::Delete { key, .. } => format!("delete {key}"),
         Op::Increment { key, by } => format!("add {by} to {key}"),
+        Op::Base { key, base } => format!("import {key} as {}", base.count()),
         Op::Add { key, element } => format!("add {} to {key}", text(element)),
         Op::Remove { key, element } => format!("remove {} from {key}", text(element)),
         Op::Enable { key } => format!("enable {key}"),

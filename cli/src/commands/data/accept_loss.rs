@@ -112,6 +112,6 @@ fn next_step(reply: &LossAccepted, export: &Unsent) -> (&'static str, String) {
         return (advice, format!("chinwag data import {} --existing overwrite", quote(&export.file)));
     }
     let advice = "An import replaces later writes to these keys. It doubles a counter that another member \
-        imports at the same time, or brings back later. See first what it would change";
+        brings back later. See first what it would change";
     (advice, export.command())
 }

@@ -13,8 +13,9 @@ use std::path::PathBuf;
 /// Export keys as JSON lines
 ///
 /// Each line is what `get --json` prints for one key, with a checksum, so that `chinwag data import` can
-/// refuse a damaged or truncated file. The export shows this member's keys at one moment, also while they are
-/// being written. Exits with 1 if no key matches.
+/// refuse a damaged or truncated file. A line with a counter also names the increments that it includes. The
+/// export shows this member's keys at one moment, also while they are being written. Exits with 1 if no key
+/// matches.
 ///
 /// An export has no files and no DHT records. Save those with `chinwag file get` and `chinwag dht get`.
 #[derive(Debug, clap::Args)]
@@ -37,7 +38,13 @@ impl ExportArgs {
         let (token, timeout_ms) = self.after.query();
         let is_chosen = self.pattern.pattern.as_deref().is_some_and(|pattern| pattern != "*");
         let pattern = self.pattern.pattern;
-        let query = CellsQuery { pattern: pattern.clone(), token, timeout_ms, ..CellsQuery::default() };
+        let query = CellsQuery {
+            pattern: pattern.clone(),
+            token,
+            timeout_ms,
+            includes: true,
+            ..CellsQuery::default()
+        };
         let count = match &self.output {
             None => {
                 context.out.run_ahead_of_reader();

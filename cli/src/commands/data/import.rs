@@ -33,9 +33,9 @@ use std::path::PathBuf;
 ///
 /// Overwritten values are saved first, in a file that can be imported again.
 ///
-/// A key with a counter is written only while all members are in sync, or from this machine's own undo file
-/// or unsent keys. Otherwise it is skipped, because two members that import a counter would double it.
-/// That still happens if they do it at the same moment, so import on one member at a time.
+/// A counter counts once, however many members import it. Its key is skipped if the line may include increments
+/// that this member lacks, because they would count twice when they arrive. An export names its increments.
+/// Any other line with a counter is written only while all members are in sync.
 ///
 /// A value with a --ttl gets the time that it has left, or is omitted if it has expired. Values written with
 /// --ephemeral are skipped, and so are keys that another client writes during the import. A key that was in
@@ -62,13 +62,13 @@ pub(crate) struct ImportArgs {
     partial: bool,
     /// After damage to this member's disk, don't wait for the members that may have these keys
     ///
-    /// If one of them returns, its counters are doubled, and its later writes may be undone.
+    /// If one of them returns, its increments count twice, and its later writes may be undone.
     /// This also allows a line of more than 128 MiB or a million JSON values, which takes much memory.
     #[arg(long)]
     force: bool,
-    /// Write counters although not all members are in sync
+    /// Write counters although this member may lack some of their increments
     ///
-    /// Use it on one member only, because a counter doubles if another member writes it too.
+    /// If such an increment arrives later, it counts twice.
     #[arg(long)]
     counters: bool,
     /// Show what would be imported, and write nothing
@@ -207,9 +207,9 @@ pub(super) async fn report(
         out.note(&format!("skipped {}: {}", describe(*reason), names(keys)))?;
         if *reason == SkipReason::Counter {
             let again = out.localize_hint(again);
-            out.note("  not all members are in sync, and a counter doubles if another one writes it too")?;
+            out.note("  they may include increments that this member lacks, which would count twice")?;
             out.note(&format!("  try: {} && {again}", out.localize_hint("chinwag wait")))?;
-            out.note(&format!("   or: {again} --counters    on one member only"))?;
+            out.note(&format!("   or: {again} --counters    if no other member has such increments"))?;
         }
     }
 

@@ -16,9 +16,8 @@ use chinwag_api::{Existing, Exit, ImportQuery, Pattern};
 /// The overwritten values are saved first, in a file for `chinwag data import`.
 /// After an error, run the same command again to continue.
 ///
-/// A key with a counter is restored only while all members are in sync. Otherwise it is skipped, because two
-/// members that restore a counter would double it. That still happens if they do it at the same moment, so
-/// restore on one member at a time.
+/// A counter counts once, however many members restore it. Increments that this member hasn't received yet add
+/// to it. If the snapshot may include such increments, the key is skipped, because they would count twice.
 ///
 /// A value with a --ttl gets the time that it has left, or is omitted if it has expired. Values written with
 /// --ephemeral are skipped. A key that was in conflict gets all its values again.
@@ -38,12 +37,12 @@ pub(crate) struct RestoreArgs {
     existing: ExistingArg,
     /// After damage to this member's disk, don't wait for the members that may have these keys
     ///
-    /// If one of them returns, its counters are doubled, and its later writes may be undone.
+    /// If one of them returns, its increments count twice, and its later writes may be undone.
     #[arg(long)]
     force: bool,
-    /// Write counters although not all members are in sync
+    /// Write counters although this member may lack some of their increments
     ///
-    /// Use it on one member only, because a counter doubles if another member writes it too.
+    /// If such an increment arrives later, it counts twice.
     #[arg(long)]
     counters: bool,
     /// Show what would be restored, and write nothing

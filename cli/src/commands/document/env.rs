@@ -104,7 +104,7 @@ impl<'a> EnvFile<'a> {
             Content::Register { value, .. } => {
                 quote(place.text(value)?).map_err(|why| place.refusal(why).hint(JSON_HINT))?
             }
-            Content::Counter { count } => format!("\"{count}\""),
+            Content::Counter { count, .. } => format!("\"{count}\""),
             Content::Flag { on } => format!("\"{on}\""),
             Content::Map { fields } => {
                 for (name, content) in fields {

@@ -17,7 +17,7 @@ fn value(content: &Content, place: &Place<'_>) -> Result<String, Failure> {
     Ok(match content {
         Content::Register { value, .. } => string(place.text(value)?),
         // The API quotes a sum beyond 64 bits, but here the type of a value must not depend on its size.
-        Content::Counter { count } => count.to_string(),
+        Content::Counter { count, .. } => count.to_string(),
         Content::Flag { on } => on.to_string(),
         Content::Set { elements } => {
             let mut items = Vec::new();

@@ -1,5 +1,5 @@
 use super::*;
-use chinwag_api::{Content, Count};
+use chinwag_api::Content;
 
 fn register(value: impl Into<Bytes>) -> Content {
     Content::Register { value: value.into(), siblings: Vec::new() }
@@ -31,7 +31,7 @@ fn the_prefix_ends_at_the_last_slash_before_a_wildcard() {
 
 #[test]
 fn json_keeps_a_large_counter_a_number_and_escapes_control_characters() {
-    let keys = [("n", Content::Counter { count: Count(1 << 70) }), ("t", map("f", register("\u{9b}\0")))];
+    let keys = [("n", Content::counter(1 << 70)), ("t", map("f", register("\u{9b}\0")))];
     let expected = "{\n  \"n\": 1180591620717411303424,\n  \"t\": {\"f\": \"\\u009b\\u0000\"}\n}\n";
     assert_eq!(render(Format::Json, &keys).unwrap(), expected);
     assert_eq!(render(Format::Json, &[]).unwrap(), "{}\n");

@@ -152,11 +152,7 @@ fn key_rows(canvas: &mut Canvas<'_>, cells: &[&Cell], selected: usize, first: us
 
 /// Whether a key's content has concurrent values or concurrent types.
 fn has_conflict(content: &Content) -> bool {
-    match content {
-        Content::Register { siblings, .. } => siblings.len() > 1,
-        Content::Conflict { .. } => true,
-        _ => false,
-    }
+    content.siblings().len() > 1 || matches!(content, Content::Conflict { .. })
 }
 
 fn key(canvas: &mut Canvas<'_>, model: &Model, cell: &Cell, first: usize, last: usize) {
@@ -168,12 +164,16 @@ fn key(canvas: &mut Canvas<'_>, model: &Model, cell: &Cell, first: usize, last: 
                 format!("chinwag -n {} set {} VALUE", argument(&model.status.name), argument(&cell.key));
             format!("{} values are in conflict. To replace them: {set}", siblings.len())
         }
+        Content::Counter { siblings, .. } if siblings.len() > 1 => {
+            format!("{} imports are in conflict. chinwag get says more.", siblings.len())
+        }
         Content::Conflict { .. } => "Several types are in conflict. chinwag get says more.".into(),
         content => format!("A {}.", content.kind()),
     };
     let mut y = sentence(canvas, first, &name, &line) + 1;
 
-    if let Content::Register { siblings, .. } = &cell.content {
+    let siblings = cell.content.siblings();
+    if !siblings.is_empty() {
         for sibling in siblings.iter().take(last.saturating_sub(y)) {
             let at = model.clock(sibling.at_unix_ms / 1_000, "%H:%M:%S");
             let value = cut(&sibling.value.to_string(), width);

@@ -66,7 +66,7 @@ function summaryOfAll(page, conflicts) {
   const { cells, next } = conflicts;
   if (!cells.length && !total) return ["No keys yet.", suggestion(page, "set greeting hello")];
   if (!cells.length) return [`${count(total, "key")}.`, `As ${name} has them.`];
-  const line = cells.every(hasSiblings) ? `${CONCURRENT} The next write replaces them all.` : CONCURRENT;
+  const line = cells.every((cell) => cell.kind === "register") ? `${CONCURRENT} The next write replaces them all.` : CONCURRENT;
   if (next != null) return [`At least ${count(Math.max(cells.length, counted), "key")} are in conflict.`, line];
   if (cells.length > 1) return [`${cells.length} keys are in conflict.`, line];
   return [[isolated(brief(cells[0].key)), " is in conflict."], line];
@@ -92,6 +92,7 @@ function predicate(cell) {
 }
 
 function line(cell) {
+  if (cell.kind === "counter" && hasSiblings(cell)) return `${CONCURRENT} The next import replaces them all.`;
   if (hasSiblings(cell)) return `${CONCURRENT} The next write replaces them all.`;
   const parts = [];
   const [only] = cell.siblings ?? [];
@@ -113,9 +114,10 @@ const leaves = (fields, above = "") =>
 function content(cell) {
   const box = (...inside) => h("div.value", inside);
   switch (cell.kind) {
+    case "counter":
     case "register": {
       const all = cell.siblings ?? [];
-      if (!hasSiblings(cell) && value(cell).length <= SHORT) return null;
+      if (!hasSiblings(cell) && (cell.kind === "counter" || value(cell).length <= SHORT)) return null;
       const shown = (n) => (all.length > 1 && n === 0 ? " · shown to readers" : "");
       const card = (sibling, n) =>
         h(

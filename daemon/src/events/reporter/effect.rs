@@ -18,13 +18,14 @@ pub(super) fn op(change: &Change) -> Option<LoggedOp> {
         // A state transfer shows only that a set has lost several of its elements.
         ChangeKind::Deleted { kind: Kind::Set, survives: true, .. } if change.dot.is_none() => LoggedOp::Srem,
         ChangeKind::Deleted { .. } => LoggedOp::Del,
+        ChangeKind::Incremented { .. } if change.operation == Some(WriteKind::Base) => LoggedOp::Set,
         ChangeKind::Incremented { .. } => LoggedOp::Incr,
         ChangeKind::Reset { .. } => LoggedOp::Reset,
         ChangeKind::Added { .. } => LoggedOp::Sadd,
         ChangeKind::Removed { .. } => LoggedOp::Srem,
         ChangeKind::Enabled => LoggedOp::Enable,
         ChangeKind::NoEffect => match change.operation? {
-            WriteKind::Set => LoggedOp::Set,
+            WriteKind::Set | WriteKind::Base => LoggedOp::Set,
             WriteKind::Delete => LoggedOp::Del,
             WriteKind::Count => LoggedOp::Incr,
             WriteKind::Reset => LoggedOp::Reset,

@@ -12,7 +12,7 @@ use chinwag_api::event::{EventKind, Level, MemberNames};
 use chinwag_api::{HealthStatus, Service};
 use chinwag_base::limits::LOG_PENDING_MAX;
 use chinwag_base::{Key, Moment, NodeId, WallTime};
-use chinwag_crdt::{Change, ChangeKind, Conflict, Replica, Sibling};
+use chinwag_crdt::{Change, ChangeKind, Conflict, Replica, Sibling, WriteKind};
 use chinwag_gossip::{Event, Path};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -110,7 +110,10 @@ impl WriteLog {
                 | ChangeKind::Incremented { .. }
                 | ChangeKind::Enabled
         );
-        if adds && let Some((key, _)) = replica.conflict(&change.key) {
+        // A base that loses changes no total.
+        if (adds || change.operation == Some(WriteKind::Base))
+            && let Some((key, _)) = replica.conflict(&change.key)
+        {
             if self.conflicts.len() < LOG_PENDING_MAX {
                 self.conflicts.insert(key);
             } else if !self.conflicts.contains(&key) {

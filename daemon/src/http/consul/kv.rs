@@ -254,7 +254,7 @@ fn value_of(cell: &Cell) -> Result<Vec<u8>, ConsulError> {
 fn plain_json(content: &Content) -> Option<Value> {
     Some(match content {
         Content::Register { value, .. } => json!(value),
-        Content::Counter { count } => json!(count),
+        Content::Counter { count, .. } => json!(count),
         Content::Set { elements } => json!(elements),
         Content::Flag { on } => json!(on),
         Content::Map { fields } => {
@@ -294,14 +294,13 @@ fn check_size(bytes: usize) -> Result<(), ConsulError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use chinwag_api::Count;
 
     #[test]
     fn other_types_than_registers_read_as_json_and_a_conflict_has_no_value() {
         let text =
             |content| value_of(&Cell::new("k", content)).ok().map(|json| String::from_utf8(json).unwrap());
         let map = |content| Content::Map { fields: [("name".to_owned(), content)].into() };
-        assert_eq!(text(Content::Counter { count: Count(3) }).unwrap(), "3");
+        assert_eq!(text(Content::counter(3)).unwrap(), "3");
         assert_eq!(text(Content::Flag { on: true }).unwrap(), "true");
         assert_eq!(text(Content::Set { elements: vec!["x".into()] }).unwrap(), r#"["x"]"#);
         let ada = Content::Register { value: "ada".into(), siblings: Vec::new() };

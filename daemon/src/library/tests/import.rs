@@ -5,8 +5,8 @@
 use super::*;
 use crate::ops::data::import::{Import, Record};
 use chinwag_api::{
-    Cell, CellsQuery, Content, Count, ImportQuery, Imported, Operation, WriteOp, WriteReply, WriteRequest,
-    export, from_json,
+    Cell, CellsQuery, Content, ImportQuery, Imported, Operation, WriteOp, WriteReply, WriteRequest, export,
+    from_json,
 };
 use chinwag_base::limits::{
     IMPORT_JSON_VALUES_MAX, IMPORT_NAMED_KEYS_MAX, IMPORT_STRING_BYTES_MAX, IMPORTS_MAX, MAP_FIELDS_MAX,
@@ -19,7 +19,7 @@ fn register(key: impl Into<String>, value: &str) -> Cell {
 }
 
 fn counter(key: &str, count: i128) -> Cell {
-    Cell::new(key, Content::Counter { count: Count(count) })
+    Cell::new(key, Content::counter(count))
 }
 
 fn set_of(key: &str, count: usize) -> Cell {
@@ -513,7 +513,8 @@ async fn an_undo_file_has_exactly_the_deleted_values() {
 
     let deletes = [ada.del("a").only_if(value("1")).with_undo(), ada.del("c").only_kind(CellKind::Counter)];
     let first = ada.batch(deletes).await.unwrap().undo_file.unwrap();
-    assert_eq!(read_export(&first), [register("a", "1"), counter("c", 4)]);
+    let without_increments = Cell { includes: Some("00".into()), ..counter("c", 4) };
+    assert_eq!(read_export(&first), [register("a", "1"), without_increments]);
     let reply: WriteReply =
         from_json(http(&ada, "DELETE", "/v1/keys/b?undo", "").await.1.as_bytes()).unwrap();
     for file in [first, reply.undo_file.unwrap()] {

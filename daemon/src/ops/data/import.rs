@@ -3,8 +3,8 @@
 //! For each page of the file ([`source`]), the present keys are read, and the writes that turn them into the
 //! file's keys are planned ([`plan`]) and written in batches. A key is written only if it still has the
 //! version that was read, so an import never overwrites a value that it hasn't seen.
-//! Planning again after an interruption continues the import. Only a counter can't be written twice without
-//! harm, so it has a rule of its own ([`counters`]).
+//! Planning again after an interruption continues the import. Only a counter can count twice, so it has a rule
+//! of its own ([`counters`]).
 
 mod consul;
 mod counters;
@@ -35,7 +35,7 @@ use chinwag_base::limits::{IMPORT_CHANGES_BYTES_MAX, IMPORTS_MAX, KEY_BYTES_MAX}
 use chinwag_os::clock;
 use chinwag_os::task::spawn_blocking;
 use chinwag_store::unsent;
-use counters::{Counters, has_counter};
+use counters::Counters;
 use document::Document;
 use futures::{Stream, TryStreamExt as _};
 use plan::{Omitted, Plan};
@@ -96,8 +96,9 @@ pub(crate) async fn import(
 
     let is_snapshot = query.snapshot.is_some();
     let is_own = !is_snapshot && is_own_file(state, file.clone()).await?;
+    // This member has had the increments of an undo file, and those of unsent keys will never arrive.
     if is_own {
-        import.counters = Counters::Write;
+        import.counters = Counters::All;
     }
     // The daemon must restore whatever it has held and saved itself.
     let limits = if is_snapshot || is_own || query.force { LineLimits::LIFTED } else { LineLimits::DEFAULT };
@@ -206,7 +207,7 @@ struct KeyWrite {
 
 impl<'a> Import<'a> {
     pub(crate) fn new(state: &'a State, query: &'a ImportQuery) -> Self {
-        let counters = if query.counters { Counters::Write } else { Counters::Undecided };
+        let counters = Counters::new(query.counters);
         Import { state, query, batch: Vec::new(), changes_bytes: 0, counters, done: Imported::default() }
     }
 
@@ -235,11 +236,8 @@ impl<'a> Import<'a> {
 
     /// Reads the page's keys, and adds their writes to the batch. A full batch is written.
     pub(crate) async fn plan(&mut self, page: Vec<Record>) -> Result<(), Failure> {
-        // The comparison precedes the read, so that the read shows the counters that others have restored.
-        if self.counters == Counters::Undecided && page.iter().any(|record| has_counter(&record.cell.content))
-        {
-            self.counters = Counters::decide(self.state).await?;
-        }
+        // This precedes the read, so that the read shows the writes that it has waited for.
+        self.counters.prepare(self.state, &page).await?;
 
         // An invalid key counts as absent, so that its batch is refused like any other.
         let keys: Vec<_> =
@@ -271,7 +269,7 @@ impl<'a> Import<'a> {
         let expected = if existing == Existing::Fail { None } else { present.as_ref() };
         // A type that is added beside the key's other types replaces nothing.
         let compared = if is_added { None } else { expected };
-        let mut plan = Plan::new(&wanted, compared, clock::wall().unix_ms());
+        let mut plan = Plan::new(&wanted, compared, existing == Existing::Skip, clock::wall().unix_ms());
         plan.omitted.skipped.extend(skipped);
 
         if plan.ops.is_empty() && plan.omitted == Omitted::default() {
@@ -297,7 +295,7 @@ impl<'a> Import<'a> {
 
         let guard = plan::guard(&wanted, expected);
         let write = KeyWrite { line, name, overwritten: compared.cloned(), guard, plan };
-        let is_skipped = self.counters != Counters::Write && write.plan.writes_counter();
+        let is_skipped = write.plan.writes_counter() && !self.counters.allows(&wanted);
         if !self.query.dry_run && !is_skipped {
             return Ok(Some(write));
         }

@@ -206,7 +206,7 @@ async fn write(state: &State, dir: &Path, temp: &Path) -> Result<SnapshotTaken, 
     let mut keys = 0;
     let mut cursor = None;
     loop {
-        let page = read::cells(state, CellsQuery { cursor, ..CellsQuery::default() }).await?;
+        let page = read::cells(state, CellsQuery { cursor, includes: true, ..CellsQuery::default() }).await?;
         keys += page.cells.len() as u64;
         let dir = dir.clone();
         let is_last = page.next.is_none();

@@ -204,7 +204,7 @@ impl Selection {
                     self.add_current(&field, content, names);
                 }
             }
-            KeyContent::Counter(_) | KeyContent::Set(_) | KeyContent::Flag => self.without_history += 1,
+            KeyContent::Counter { .. } | KeyContent::Set(_) | KeyContent::Flag => self.without_history += 1,
         }
     }
 

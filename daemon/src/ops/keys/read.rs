@@ -7,7 +7,7 @@ use super::token::wait_until_visible;
 use crate::engine::{Engine, State};
 use crate::roster::Names;
 use chinwag_api::cell::{CELLS_PAGE_MAX, KEYS_PAGE_MAX};
-use chinwag_api::convert::{cell_kind, content, to_api_cell};
+use chinwag_api::convert::{cell_kind, content, to_api_cell, writes_token};
 use chinwag_api::file::normalize_name;
 use chinwag_api::{
     Bytes, Cell, CellKind, CellQuery, Cells, CellsQuery, Content, Failure, KeyQuery, KeyRow, Keys, KeysQuery,
@@ -31,7 +31,8 @@ pub(crate) async fn find(state: &State, key: &str) -> Result<Option<Cell>, Failu
     engine.query(find).await?
 }
 
-/// Returns the cell of each key or field; `None` where there is no key, or it doesn't exist.
+/// Returns the cell of each key or field, as an export has it; `None` where there is no key, or it doesn't
+/// exist.
 pub(in crate::ops) async fn find_all(
     state: &State,
     keys: Vec<Option<Key>>,
@@ -54,7 +55,9 @@ pub(in crate::ops) async fn find_all(
                 let replica = reader::read(node, names, Scope::Key(&key))?;
                 let found = replica.get(&key);
                 values += replica.skipped_values(&key) + found.as_ref().map_or(0, KeyContent::values);
-                cells.push(found.map(|read| to_cell(replica, names, &key, &read, false)));
+                let includes = replica.increments(&key).as_ref().map(writes_token);
+                cells
+                    .push(found.map(|read| Cell { includes, ..to_cell(replica, names, &key, &read, false) }));
             }
             Ok::<_, Failure>((keys, cells))
         };
@@ -96,7 +99,9 @@ pub(crate) async fn plain_value(
     };
     match engine.query(read).await?? {
         Content::Register { value, siblings } => Ok((value, siblings.len().saturating_sub(1))),
-        Content::Counter { count } => Ok((count.to_string().into(), 0)),
+        Content::Counter { count, siblings } => {
+            Ok((count.to_string().into(), siblings.len().saturating_sub(1)))
+        }
         other => Err(Failure::new(
             Kind::WrongKind,
             format!("`{}` is a {}", parse_field(key, field)?, other.kind()),
@@ -198,16 +203,24 @@ pub(crate) async fn cells(state: &State, query: CellsQuery) -> Result<Cells, Fai
 
 /// Like [`cells`], but reads from the given engine, so that a caller gets all pages from the same engine.
 pub(crate) async fn cells_of(engine: &Engine, query: CellsQuery) -> Result<Cells, Failure> {
-    let CellsQuery { pattern, contains, conflicts, siblings, limit, cursor, token, timeout_ms } = query;
+    let CellsQuery { pattern, contains, conflicts, siblings, includes, limit, cursor, token, timeout_ms } =
+        query;
     let pattern = parse_pattern(pattern.as_deref())?;
     wait_until_visible(engine, token.as_ref(), timeout_ms).await?;
 
     let contains = contains.unwrap_or_default();
     let query = PageQuery { pattern, contains, conflicts, cursor, limit, limit_max: CELLS_PAGE_MAX };
     let to_row = move |view: &View<'_>, names: &Names, key: &Key| {
-        let KeyRead { content, version, expiries } = view.read(key)?;
-        let cell = Cell { version, ..to_api_cell(key, to_content(names, &content, siblings), &expiries) };
-        Some(Row { bytes: key.as_str().len() + cell.content.bytes(), values: content.values(), item: cell })
+        let KeyRead { content, version, expiries, increments } = view.read(key)?;
+        let includes = increments.as_ref().filter(|_| includes).map(writes_token);
+        let token_bytes = includes.as_ref().map_or(0, |token| token.as_str().len());
+        let cell =
+            Cell { version, includes, ..to_api_cell(key, to_content(names, &content, siblings), &expiries) };
+        Some(Row {
+            bytes: key.as_str().len() + cell.content.bytes() + token_bytes,
+            values: content.values(),
+            item: cell,
+        })
     };
     let (cells, next) = pages::read(engine, query, to_row).await?;
     Ok(Cells { cells, next })

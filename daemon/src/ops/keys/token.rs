@@ -5,11 +5,12 @@
 
 use super::reader;
 use crate::engine::Engine;
+use chinwag_api::convert::DotRange;
 use chinwag_api::{Failure, Kind, Token};
 use chinwag_base::key::printable;
 use chinwag_base::limits::{AWAITED_DOTS_MAX, BATCH_OPS_MAX, WAITS_MAX};
-use chinwag_base::{ReplicaId, codec, hex};
-use chinwag_crdt::Dot;
+use chinwag_base::{codec, hex};
+use chinwag_crdt::{Clock, Dot};
 use chinwag_node::{Input, Reply};
 use chinwag_os::clock;
 use std::time::Duration;
@@ -21,19 +22,14 @@ const TOKEN_BYTES_MAX: usize = 64;
 /// The maximum number of missing writes that a timeout error lists.
 const LISTED_WRITES_MAX: usize = 4;
 
-/// The dots of one write: its replica, and the first and last counter.
-type DotRange = (ReplicaId, u64, u64);
-
-/// Encodes the dots of one write, which are consecutive, in hexadecimal.
-pub(crate) fn encode(dots: &[Dot]) -> Token {
-    let range: Option<DotRange> =
-        dots.first().zip(dots.last()).map(|(first, last)| (first.replica, first.counter, last.counter));
-    Token::from(hex::encode(&codec::encode(&range)))
-}
-
 /// Decodes one token, or several that are separated by commas.
 pub(crate) fn decode(tokens: &Token) -> Result<Vec<Dot>, Failure> {
     Ok(decode_ranges(tokens)?.iter().flat_map(dots_of).collect())
+}
+
+/// Whether `clock` covers all writes that `tokens` names. False if a token is invalid.
+pub(crate) fn is_covered(tokens: &Token, clock: &Clock) -> bool {
+    decode_ranges(tokens).is_ok_and(|ranges| ranges.iter().flat_map(dots_of).all(|dot| clock.covers(dot)))
 }
 
 fn decode_ranges(tokens: &Token) -> Result<Vec<DotRange>, Failure> {
@@ -122,7 +118,8 @@ async fn describe_missing(engine: &Engine, writes: Vec<DotRange>) -> Result<Vec<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use chinwag_base::{Generation, NodeId};
+    use chinwag_api::convert::write_token as encode;
+    use chinwag_base::{Generation, NodeId, ReplicaId};
 
     /// A client carries a token from one member to another, which may run another release.
     #[test]

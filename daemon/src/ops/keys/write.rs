@@ -8,10 +8,10 @@ mod undo;
 pub(crate) use batch::Batch;
 
 use super::reader::{self, Scope};
-use super::token;
 use crate::engine::{Engine, State};
 use crate::ops::members::summarize;
 use crate::roster::Names;
+use chinwag_api::convert::write_token;
 use chinwag_api::english;
 use chinwag_api::{Failure, Kind, ReachMember, WriteReply};
 use chinwag_base::limits::{BATCH_OPS_MAX, TTL_MS_MAX};
@@ -46,7 +46,7 @@ pub(crate) async fn write(state: &State, mut batch: Batch) -> Result<WriteReply,
     let (written, undo_file) = written.map_err(|failure| requested.locate(failure))?;
 
     Ok(WriteReply {
-        token: token::encode(&written.token),
+        token: write_token(&written.token),
         holders: written.holders as u64,
         of: written.of as u64,
         met: written.met && (wait == Wait::Local || behind.is_empty()),

@@ -47,7 +47,7 @@ fn visible_leaves(replica: &Replica) -> Leaves {
         let kind = read.kind().map(cell_kind);
         let leaf: Leaf = match read {
             KeyContent::Register { value, .. } => [value.as_bytes().to_vec()].into(),
-            KeyContent::Counter(count) => [count.to_string().into_bytes()].into(),
+            KeyContent::Counter { total: count, .. } => [count.to_string().into_bytes()].into(),
             KeyContent::Set(elements) => elements.iter().map(|element| element.as_bytes().to_vec()).collect(),
             KeyContent::Flag => [Vec::new()].into(),
             KeyContent::Conflict(reads) => {

@@ -43,7 +43,7 @@ pub(super) fn is_already_saved(saved: &Replaced, now: &Replaced, rows: &[(NodeId
             BTreeSet::from_iter(now).is_subset(&BTreeSet::from_iter(saved))
         }
         // A counter that is only partly merged has a sum that no client has seen, so don't save it again.
-        (KeyContent::Counter(_), KeyContent::Counter(_)) if is_partly_merged => true,
+        (KeyContent::Counter { .. }, KeyContent::Counter { .. }) if is_partly_merged => true,
         (saved, now) => saved == now,
     }
 }

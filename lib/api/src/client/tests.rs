@@ -38,7 +38,7 @@ fn change(key: &str) -> Change {
 #[tokio::test]
 async fn a_read_escapes_the_key_in_its_path() {
     let (_dir, socket) = socket();
-    let cell = Cell::new("a/b c", Content::Counter { count: Count(42) });
+    let cell = Cell::new("a/b c", Content::counter(42));
     let reply = cell.clone();
     let fake = Fake::listen(&socket, move |_| FakeResponse::ok(&reply));
     let query = CellQuery { siblings: true, token: Some(Token::from("t+1")), timeout_ms: Some(50) };
@@ -138,7 +138,7 @@ async fn a_watch_fails_when_the_daemon_disconnects() {
 #[tokio::test]
 async fn a_watch_resumes_after_a_position() {
     let (_dir, socket) = socket();
-    let cell = Cell::new("k", Content::Counter { count: Count(1) });
+    let cell = Cell::new("k", Content::counter(1));
     let reset = Reset { message: "too far back".into() };
     let text = format!("{}{}", sse("reset", &reset), sse("cell", &cell));
     let fake = Fake::listen(&socket, move |_| FakeResponse::Stream(text.clone()));
@@ -187,7 +187,7 @@ async fn a_transfer_fails_if_the_daemon_hangs() {
 #[tokio::test]
 async fn a_cells_request_encodes_its_paging_query() {
     let (_dir, socket) = socket();
-    let cell = Cell::new("a", Content::Counter { count: Count(1) });
+    let cell = Cell::new("a", Content::counter(1));
     let page = Cells { cells: vec![cell], next: Some("a".into()) };
     let response = page.clone();
     let fake = Fake::listen(&socket, move |_| FakeResponse::ok(&response));

@@ -1,6 +1,5 @@
 use super::*;
-#[cfg(unix)]
-use crate::database::open_database;
+use crate::database::{META, create_filled, faulty, open_database, schema};
 use std::collections::BTreeMap;
 
 const FILES: [&str; 6] =
@@ -13,7 +12,8 @@ pub(crate) fn first_release() -> tempfile::TempDir {
         fs::write(dir.path().join(name), format!("{marker}{FIRST_FORMAT}\n")).unwrap();
     }
     for name in &FILES[3..] {
-        set_format(&dir.path().join(name), FIRST_FORMAT, FIRST_FORMAT).unwrap();
+        open_database(&dir.path().join(name), 0, FIRST_FORMAT).unwrap();
+        set_format(&dir.path().join(name), FIRST_FORMAT).unwrap();
     }
     fs::write(dir.path().join("store.journal"), "rows").unwrap();
     fs::create_dir(dir.path().join("blobs")).unwrap();
@@ -59,6 +59,33 @@ fn each_file_passes_through_the_steps_after_its_format() {
 }
 
 #[test]
+fn a_damaged_row_is_converted_and_left_to_the_start() {
+    let dir = first_release();
+    let store = dir.path().join("store.redb");
+    let fill = |txn: &redb::WriteTransaction| {
+        txn.open_table(META)?.insert("format", FIRST_FORMAT)?;
+        txn.open_table(schema::ROWS)?.insert(1, &b"a row without its checksum"[..])?;
+        Ok(())
+    };
+    create_filled(&store, fill).unwrap();
+
+    migrate(dir.path()).unwrap();
+    assert_eq!(formats(dir.path()), [FORMAT - FIRST_FORMAT; 6]);
+    assert_eq!(open_database(&store, 0, FORMAT).unwrap_err().kind, ErrorKind::Damaged);
+}
+
+#[test]
+fn a_bad_block_of_the_journal_is_converted_to_zeros() {
+    let dir = first_release();
+    let journal = dir.path().join("store.journal");
+    fs::write(&journal, [1; 8_192]).unwrap();
+    faulty::make_unreadable(&journal, 0..1, usize::MAX);
+
+    migrate(dir.path()).unwrap();
+    assert!(fs::read(&journal).unwrap() == [[0; 4_096], [1; 4_096]].concat());
+}
+
+#[test]
 fn a_failed_step_leaves_all_files_as_they_were() {
     let dir = first_release();
     let before = contents(dir.path());
@@ -93,7 +120,7 @@ fn one_newer_file_is_called_that_and_no_file_changes() {
         let file = dir.path().join(name);
         match marker(&file) {
             Some(marker) => fs::write(&file, format!("{marker}1000\n")).unwrap(),
-            None => set_format(&file, FIRST_FORMAT, 1_000).unwrap(),
+            None => set_format(&file, 1_000).unwrap(),
         }
         let before = contents(dir.path());
         let failure = migrate_by(dir.path(), &[append::<'a'>]).unwrap_err();

@@ -8,7 +8,7 @@
 
 use crate::layout::{FileGroup, REPLACED_PREFIX, replaced_file_name};
 use chinwag_api::Cell;
-use chinwag_api::convert::{content, to_api_cell};
+use chinwag_api::convert::{content, to_api_cell, writes_token};
 use chinwag_api::export::ExportFile;
 use chinwag_base::WallTime;
 use chinwag_base::limits::{REPLACED_BYTES_MAX, REPLACED_KEPT_MS};
@@ -82,8 +82,9 @@ fn used_bytes(dir: &Path) -> u64 {
     files.iter().filter_map(|path| fs::metadata(path).ok()).map(|metadata| metadata.len()).sum()
 }
 
-fn cell(Replaced { key, was, expiries, .. }: &Replaced) -> Cell {
-    to_api_cell(key, content(was, false, &|dot| dot.replica.node.short()), expiries)
+fn cell(Replaced { key, was, expiries, increments, .. }: &Replaced) -> Cell {
+    let content = content(was, false, &|dot| dot.replica.node.short());
+    Cell { includes: increments.as_ref().map(writes_token), ..to_api_cell(key, content, expiries) }
 }
 
 /// For each `replaced-*.jsonl` file by name: its length, and the uptime for which it has had that length.
@@ -126,7 +127,8 @@ mod tests {
     fn counter(key: &str, sum: i128) -> Replaced {
         Replaced {
             key: key.parse().unwrap(),
-            was: KeyContent::Counter(sum),
+            was: KeyContent::counter(sum),
+            increments: None,
             expiries: Vec::new(),
             is_overwritten: false,
         }
@@ -154,7 +156,10 @@ mod tests {
 
         save(
             dir.path(),
-            &[Replaced { key, was: value, expiries, is_overwritten: true }, counter("n", 7)],
+            &[
+                Replaced { key, was: value, expiries, increments: None, is_overwritten: true },
+                counter("n", 7),
+            ],
             NOON,
         )
         .unwrap();
@@ -172,7 +177,7 @@ mod tests {
             ("k", &["f".to_owned()][..], Some(NOON.unix_ms() + 5))
         );
         assert_eq!((n.key.as_str(), m.key.as_str()), ("n", "m"));
-        assert!(matches!(n.content, Content::Counter { count } if count.0 == 7));
+        assert!(matches!(n.content, Content::Counter { count, .. } if count.0 == 7));
     }
 
     #[test]

@@ -259,7 +259,7 @@ impl<R: Rules> StateCache<R> {
 
         let is_exact = self.keys.iter().all(|key| {
             let total = match snapshot.replica().get(key) {
-                Some(KeyContent::Counter(total)) => total,
+                Some(KeyContent::Counter { total, .. }) => total,
                 Some(KeyContent::Conflict(reads)) => reads.iter().find_map(total_of).unwrap_or(0),
                 _ => 0,
             };
@@ -292,7 +292,7 @@ impl<R: Rules> StateCache<R> {
 
 fn total_of(read: &KeyContent) -> Option<i128> {
     match read {
-        KeyContent::Counter(total) => Some(*total),
+        KeyContent::Counter { total, .. } => Some(*total),
         _ => None,
     }
 }

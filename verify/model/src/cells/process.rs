@@ -241,6 +241,7 @@ fn part_key(part: &Part) -> PartKey {
         }
         Part::Flag { dot } => (3, dot_key(*dot), None, None),
         Part::Lease { dot, .. } => (4, dot_key(*dot), None, None),
+        Part::Base { dot, .. } => (5, dot_key(*dot), None, None),
     }
 }
 
@@ -253,6 +254,7 @@ fn cursor_key(place: &Cursor) -> (Key, Option<(u8, DotKey)>) {
         PartId::Share(replica) => (2, dot_key(Dot::new(replica, 0))),
         PartId::Flag(dot) => (3, dot_key(dot)),
         PartId::Lease(dot) => (4, dot_key(dot)),
+        PartId::Base(dot) => (5, dot_key(dot)),
     });
     (place.key.clone(), id)
 }

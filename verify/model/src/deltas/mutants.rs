@@ -109,7 +109,7 @@ impl Rules for CountsDuplicateIncrements {
             Effect::Count { run } => i128::from(run.plus) / i128::from(run.last - run.start + 1),
             _ => 0,
         };
-        replica.get(key).map(|_| KeyContent::Counter(arrived.iter().map(by).sum()))
+        replica.get(key).map(|_| KeyContent::counter(arrived.iter().map(by).sum()))
     }
 }
 

@@ -153,7 +153,7 @@ impl Writes {
                     shown = siblings.iter().map(|sibling| sibling.dot).collect();
                 }
                 KeyContent::Set(_) => shows_set = true,
-                KeyContent::Counter(sum) => count = *sum,
+                KeyContent::Counter { total: sum, .. } => count = *sum,
                 // No operation of this model writes a flag or a map.
                 KeyContent::Flag | KeyContent::Map(_) | KeyContent::Conflict(_) => {
                     comparison.is_exact = false

@@ -406,17 +406,17 @@ mod tests {
         let later = |read| {
             meshed_history_with([
                 (1800, digests(2, "x", "c")),
-                (1900, key_read(0, "tally/a", Some(KeyContent::Counter(1)))),
+                (1900, key_read(0, "tally/a", Some(KeyContent::counter(1)))),
                 (1900, key_read(2, "tally/a", read)),
                 (9000, Fact::Ended),
             ])
         };
-        assert_eq!(violations(later(Some(KeyContent::Counter(1)))), 0);
-        assert_eq!(violations(later(Some(KeyContent::Counter(2)))), 1);
+        assert_eq!(violations(later(Some(KeyContent::counter(1)))), 0);
+        assert_eq!(violations(later(Some(KeyContent::counter(2)))), 1);
         assert_eq!(violations(later(None)), 1);
         let leased = meshed_history_with([
             (1800, digests(2, "x", "c")),
-            (1900, key_read(0, "lent/a", Some(KeyContent::Counter(1)))),
+            (1900, key_read(0, "lent/a", Some(KeyContent::counter(1)))),
             (1900, key_read(2, "lent/a", None)),
             (9000, Fact::Ended),
         ]);

@@ -68,7 +68,7 @@ impl Checker for Counters {
                 what: ChangeKind::Incremented { total, .. } | ChangeKind::Reset { total, .. },
                 ..
             }
-            | Fact::KeyRead { host, key, read: Some(KeyContent::Counter(total)) } => {
+            | Fact::KeyRead { host, key, read: Some(KeyContent::Counter { total, .. }) } => {
                 self.check_upper_bound(*host, key, *total, violations);
             }
             Fact::Ended => self.check_final_reads(violations),
@@ -124,7 +124,7 @@ impl Counters {
                 self.compared += hosts.len() as u64;
                 let total = match read {
                     None => 0,
-                    Some(KeyContent::Counter(total)) => *total,
+                    Some(KeyContent::Counter { total, .. }) => *total,
                     Some(other) => {
                         violations
                             .push(format!("{key} is no counter at {}, but {other:?}", format_hosts(&hosts)));
@@ -209,30 +209,30 @@ mod tests {
     #[test]
     fn a_counter_may_include_any_subset_of_the_unanswered_increments() {
         for total in [7, 17, 108, 118] {
-            assert_eq!(violations(vec![], Some(KeyContent::Counter(total))).len(), 0, "{total}");
+            assert_eq!(violations(vec![], Some(KeyContent::counter(total))).len(), 0, "{total}");
         }
     }
 
     #[test]
     fn a_missing_acknowledged_increment_is_a_violation() {
-        assert_eq!(violations(vec![], Some(KeyContent::Counter(2))).len(), 1);
+        assert_eq!(violations(vec![], Some(KeyContent::counter(2))).len(), 1);
         assert_eq!(violations(vec![], None).len(), 1);
     }
 
     #[test]
     fn a_total_that_no_subset_of_increments_gives_is_a_violation() {
-        assert_eq!(violations(vec![], Some(KeyContent::Counter(8))).len(), 1, "half of a request");
-        assert_eq!(violations(vec![], Some(KeyContent::Counter(27))).len(), 1, "one of them twice");
+        assert_eq!(violations(vec![], Some(KeyContent::counter(8))).len(), 1, "half of a request");
+        assert_eq!(violations(vec![], Some(KeyContent::counter(27))).len(), 1, "one of them twice");
     }
 
     #[test]
     fn a_counter_above_the_sum_of_all_requested_increments_is_reported_at_once() {
         let more =
             |total| vec![change_applied(0, "count/a", ChangeKind::Incremented { by: 1, total }, false)];
-        assert_eq!(violations(more(118), Some(KeyContent::Counter(7))).len(), 0);
-        assert_eq!(violations(more(119), Some(KeyContent::Counter(7))).len(), 1);
+        assert_eq!(violations(more(118), Some(KeyContent::counter(7))).len(), 0);
+        assert_eq!(violations(more(119), Some(KeyContent::counter(7))).len(), 1);
         assert_eq!(
-            violations(vec![], Some(KeyContent::Counter(1007))).len(),
+            violations(vec![], Some(KeyContent::counter(1007))).len(),
             2,
             "refused: above all, and no subset"
         );
@@ -243,7 +243,7 @@ mod tests {
         let lost = |total| {
             violations(
                 vec![disk_damaged(0, [lost_request("count/a", 1)])],
-                (total > 0).then_some(KeyContent::Counter(total)),
+                (total > 0).then_some(KeyContent::counter(total)),
             )
         };
         for total in [0, 2, 5, 7, 17] {
@@ -256,7 +256,7 @@ mod tests {
     fn with_many_unanswered_increments_only_the_counters_range_is_checked() {
         let many = |total| {
             let all = (10..40).map(|n| write_requested(n, 0, [increment("count/a", 1)])).collect();
-            violations(all, Some(KeyContent::Counter(total)))
+            violations(all, Some(KeyContent::counter(total)))
         };
         assert_eq!(many(7 + 30).len(), 0);
         assert_eq!(many(6).len(), 1);

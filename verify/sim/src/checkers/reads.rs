@@ -103,12 +103,12 @@ mod tests {
             host_started(0),
             host_started(1),
             host_started(2),
-            key_read(0, "count/a", Some(KeyContent::Counter(1))),
-            key_read(1, "count/b", Some(KeyContent::Counter(1))),
+            key_read(0, "count/a", Some(KeyContent::counter(1))),
+            key_read(1, "count/b", Some(KeyContent::counter(1))),
             Fact::Healed,
-            key_read(0, "count/a", Some(KeyContent::Counter(2))),
-            key_read(0, "count/a", Some(KeyContent::Counter(3))),
-            key_read(1, "count/a", Some(KeyContent::Counter(3))),
+            key_read(0, "count/a", Some(KeyContent::counter(2))),
+            key_read(0, "count/a", Some(KeyContent::counter(3))),
+            key_read(1, "count/a", Some(KeyContent::counter(3))),
             key_read(2, "count/a", None),
             key_read(2, "tally/a", None),
             host_killed(2),
@@ -117,7 +117,7 @@ mod tests {
         }
         let all: Vec<_> = reads.iter().collect();
         assert_eq!(all.len(), 1);
-        assert_eq!(all[0].1, [(Some(&KeyContent::Counter(3)), vec![Host(0), Host(1)])]);
+        assert_eq!(all[0].1, [(Some(&KeyContent::counter(3)), vec![Host(0), Host(1)])]);
         assert_eq!(format_hosts(&(0..7).map(Host).collect::<Vec<_>>()), "n0, n1, n2, n3, n4 and 2 more");
     }
 }

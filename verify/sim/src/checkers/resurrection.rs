@@ -73,7 +73,10 @@ impl Checker for Resurrection {
                 KeyContent::Register { siblings, .. } => {
                     self.check_not_removed(*host, key, siblings.iter().map(|it| &it.value), violations);
                 }
-                KeyContent::Counter(_) | KeyContent::Flag | KeyContent::Map(_) | KeyContent::Conflict(_) => {}
+                KeyContent::Counter { .. }
+                | KeyContent::Flag
+                | KeyContent::Map(_)
+                | KeyContent::Conflict(_) => {}
             },
             Fact::Damaged { host, .. } => {
                 if let Some(removed_values) = self.removed_values.get_mut(host.index()) {

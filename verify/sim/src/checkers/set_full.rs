@@ -224,6 +224,6 @@ mod tests {
 
     #[test]
     fn a_set_read_as_another_type_is_a_violation() {
-        assert_eq!(violations(vec![], Some(KeyContent::Counter(1))).len(), 1);
+        assert_eq!(violations(vec![], Some(KeyContent::counter(1))).len(), 1);
     }
 }

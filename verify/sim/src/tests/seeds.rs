@@ -8,7 +8,7 @@ use crate::run::run;
 use crate::swarm::{Overrides, draw, keep_an_inviter};
 
 /// Seeds that have failed in the past, each with the cause.
-const REGRESSIONS: [(u64, &str); 22] = [
+const REGRESSIONS: [(u64, &str); 23] = [
     (21, "a host learned of the last progress 12 s late, because its exchange waited behind its own chunk"),
     (91, "a wiped disk and a clock that is behind: the process stops and isn't restarted"),
     (962, "a stream that a cut has stalled is retried up to as late as the cut was long"),
@@ -43,6 +43,7 @@ const REGRESSIONS: [(u64, &str); 22] = [
     (52000561, "the same, and the removal was lost with a disk, so the value stayed"),
     (1799175000010, "a deferred report that a member was alone followed the return of another"),
     (1799177000106, "a condition after a short pause overtook a write that had already arrived"),
+    (1799511038376, "increments on members with different winners removed all bases of a counter"),
 ];
 
 /// Seeds with laptop behaviour that have failed in the past, each with the cause.

@@ -3,11 +3,11 @@
 use super::World;
 use super::open_request::OpenRequest;
 use super::record_values::siblings;
-use crate::checkers::{decisions, ttl};
+use crate::checkers::{decisions, imports, ttl};
 use crate::observation::{Answer, Fact, Host, Request};
 use crate::plan::{PlannedOp, WaitFor};
 use chinwag_base::{Key, Moment, NodeId, RequestId, Value};
-use chinwag_crdt::{Condition, Dot, KeyContent, Kind, LeaseDuration, Op};
+use chinwag_crdt::{Condition, CounterBase, Dot, KeyContent, Kind, LeaseDuration, Op};
 use chinwag_dht::{Content, DhtError, Edit, Outcome, RecordKey, RecordOp};
 use chinwag_gossip::Reply::{Barrier, Written};
 use chinwag_gossip::{BarrierPurpose, Wait};
@@ -377,6 +377,12 @@ fn resolve_op(node: &Node, planned: PlannedOp, name: &str, draw: u64) -> Option<
         PlannedOp::Tally(k) => {
             Op::Increment { key: key_or_map_field("tally", k), by: (draw % 2_001) as i64 - 1_000 }
         }
+        PlannedOp::Import(k) => {
+            let count = imports::COUNTS[draw as usize % imports::COUNTS.len()];
+            let base = CounterBase::new(count, draw & 1 << 20 == 0)?;
+            Op::Base { key: key_or_map_field(imports::NAMESPACE, k), base }
+        }
+        PlannedOp::Restock(k) => Op::Increment { key: key_or_map_field(imports::NAMESPACE, k), by: 1 },
         PlannedOp::ResetTally(k) => {
             let key = key_or_map_field("tally", k);
             replica.get(&key)?;

@@ -13,8 +13,18 @@ use std::borrow::{Borrow, Cow};
 use std::collections::BTreeMap;
 
 /// The fields of a line, apart from those of its content.
-const LINE_FIELDS: &[&str] =
-    &["schema", "key", "field", "expires_unix_ms", "ephemeral", "expiries", "version", "lines", "checksum"];
+const LINE_FIELDS: &[&str] = &[
+    "schema",
+    "key",
+    "field",
+    "expires_unix_ms",
+    "ephemeral",
+    "expiries",
+    "version",
+    "includes",
+    "lines",
+    "checksum",
+];
 const SIBLING_FIELDS: &[&str] = &["value", "value_base64", "origin", "at_unix_ms", "dot"];
 const EXPIRY_FIELDS: &[&str] = &["field", "kind", "element", "expires_unix_ms", "ephemeral"];
 const ELEMENT_FIELDS: &[&str] = &["base64"];
@@ -72,7 +82,7 @@ fn check_content(object: &Object<'_>, others: &[&str], depth: usize) -> Result<(
 fn fields_of(kind: CellKind) -> &'static [&'static str] {
     match kind {
         CellKind::Register => &["value", "value_base64", "siblings"],
-        CellKind::Counter => &["count"],
+        CellKind::Counter => &["count", "siblings"],
         CellKind::Set => &["elements"],
         CellKind::Flag => &["on"],
         CellKind::Map => &["fields"],
@@ -152,7 +162,7 @@ mod tests {
         let sibling = |value| Sibling { value, origin: "ada".into(), at_unix_ms: 1, dot: "d".into() };
         let contents = vec![
             Content::Register { value: "a".into(), siblings: vec![sibling("a".into()), sibling(binary())] },
-            Content::Counter { count: Count(1) },
+            Content::Counter { count: Count(1), siblings: vec![sibling("1".into())] },
             Content::Set { elements: vec!["a".into(), binary()] },
             Content::Flag { on: true },
             Content::Map {
@@ -174,6 +184,7 @@ mod tests {
             ephemeral: true,
             expiries: vec![expiry],
             version: Some(chinwag_base::Digest::EMPTY),
+            includes: Some("00".into()),
         }
     }
 

@@ -8,11 +8,12 @@
 //! A conflict is restored as a conflict: its further values and types are written with
 //! [`Operation::concurrent`].
 
-use chinwag_api::{Bytes, Cell, CellKind, Condition, Content, Operation, SkipReason, WriteOp};
+use chinwag_api::{Bytes, Cell, CellKind, Condition, Content, Count, Operation, SkipReason, WriteOp};
 use chinwag_base::ReservedPrefix;
 use chinwag_base::limits::{
     BATCH_OPS_MAX, ELEMENT_BYTES_MAX, MAP_FIELDS_MAX, RESTORED_VALUES_MAX, SET_ELEMENTS_MAX, TTL_MS_MAX,
 };
+use chinwag_crdt::CounterBase;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The writes that restore one key.
@@ -43,9 +44,20 @@ type Values = BTreeMap<TypedField, BTreeMap<Option<Bytes>, (Value, Lifetime)>>;
 enum Value {
     /// The value that readers see, and the concurrent values.
     Register(Bytes, Vec<Bytes>),
-    Counter(i128),
+    /// The sum that readers see, and those of concurrent imports.
+    Counter(i128, Vec<i128>),
     Element(Bytes),
     Flag,
+}
+
+impl Value {
+    fn concurrent_len(&self) -> usize {
+        match self {
+            Value::Register(_, concurrent) => concurrent.len(),
+            Value::Counter(_, concurrent) => concurrent.len(),
+            Value::Element(_) | Value::Flag => 0,
+        }
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,8 +69,8 @@ enum Lifetime {
 
 impl Plan {
     /// Plans the writes that change a key from `present` to `wanted`. Values that have expired at
-    /// `now_unix_ms` are omitted.
-    pub(super) fn new(wanted: &Cell, present: Option<&Cell>, now_unix_ms: u64) -> Self {
+    /// `now_unix_ms` are omitted. If `is_default`, its counters lose to concurrent imports.
+    pub(super) fn new(wanted: &Cell, present: Option<&Cell>, is_default: bool, now_unix_ms: u64) -> Self {
         let key = &wanted.key;
         let mut omitted = Omitted::default();
         if ReservedPrefix::of(key).is_some() {
@@ -83,8 +95,8 @@ impl Plan {
                     Lifetime::Until { unix_ms } => Some((unix_ms - now_unix_ms).min(TTL_MS_MAX)),
                     Lifetime::Permanent | Lifetime::Ephemeral => None,
                 };
-                for (number, op) in ops_for_value(key, value).into_iter().enumerate() {
-                    let concurrent = is_beside_other_type || (number > 0 && place.1 == CellKind::Register);
+                for (number, op) in ops_for_value(key, value, is_default).into_iter().enumerate() {
+                    let concurrent = is_beside_other_type || number > 0;
                     plan.ops.push(Operation { field: place.0.clone(), ttl_ms, concurrent, ..op.into() });
                 }
             }
@@ -92,9 +104,9 @@ impl Plan {
         plan
     }
 
-    /// Whether the plan adds to a counter.
+    /// Whether the plan gives a counter a value.
     pub(super) fn writes_counter(&self) -> bool {
-        self.ops.iter().any(|operation| matches!(operation.op, WriteOp::Incr { .. }))
+        self.ops.iter().any(|operation| matches!(operation.op, WriteOp::Base { .. }))
     }
 
     /// Appends operations that remove the present values which aren't wanted,
@@ -110,12 +122,11 @@ impl Plan {
         let key = || key.to_owned();
         for (place @ (field, kind), values) in present {
             let concurrent = has_type_conflict(place, outcome);
+            let has_siblings = matches!(kind, CellKind::Register | CellKind::Counter);
             let stays = match wanted.get(place) {
                 None => false,
-                // An increment adds to the present sum, so a counter is deleted before it is written.
-                Some(_) if *kind == CellKind::Counter && written.contains_key(place) => false,
-                // Beside another type, a write doesn't replace the register's values.
-                Some(_) if *kind == CellKind::Register && concurrent && written.contains_key(place) => false,
+                // Beside another type, a write doesn't replace the present values.
+                Some(_) if has_siblings && concurrent && written.contains_key(place) => false,
                 Some(_) => outcome.contains_key(place) || !concurrent,
             };
 
@@ -162,8 +173,7 @@ fn select_values_to_write(
     let mut written = Values::new();
     for (place, element, (value, lifetime)) in missing {
         let is_too_large = match (value, outcome.get(place)) {
-            // One daemon adds less than 2^64 to a counter between two resets.
-            (Value::Counter(sum), _) if sum.unsigned_abs() > u64::MAX.into() => true,
+            (Value::Counter(sum, concurrent), _) if !concurrent.iter().chain([sum]).all(fits_base) => true,
             (_, Some(elements)) => *elements >= SET_ELEMENTS_MAX,
             (_, None) => outcome.len() >= MAP_FIELDS_MAX,
         };
@@ -172,8 +182,7 @@ fn select_values_to_write(
             Lifetime::Ephemeral => _ = omitted.skipped.insert(SkipReason::Ephemeral),
             _ if is_too_large => _ = omitted.skipped.insert(SkipReason::TooLarge),
             _ => {
-                if matches!(value, Value::Register(_, concurrent) if concurrent.len() >= RESTORED_VALUES_MAX)
-                {
+                if value.concurrent_len() >= RESTORED_VALUES_MAX {
                     omitted.skipped.insert(SkipReason::TooLarge);
                 }
                 *outcome.entry(place.clone()).or_default() += 1;
@@ -194,26 +203,28 @@ fn has_type_conflict(place @ (field, _): &TypedField, others: &ValueCounts) -> b
         || from(field).take_while(|(other, _)| other.starts_with(field)).any(|other| other != place)
 }
 
-fn ops_for_value(key: &str, value: Value) -> Vec<WriteOp> {
+fn fits_base(sum: &i128) -> bool {
+    CounterBase::new(*sum, false).is_some()
+}
+
+fn ops_for_value(key: &str, value: Value, is_default: bool) -> Vec<WriteOp> {
     let key = key.to_owned();
     match value {
         Value::Register(value, concurrent) => {
-            // Readers see the value that is written last.
-            let values = concurrent.into_iter().take(RESTORED_VALUES_MAX - 1).rev().chain([value]);
-            values.map(|value| WriteOp::Set { key: key.clone(), value }).collect()
+            winner_last(value, concurrent).map(|value| WriteOp::Set { key: key.clone(), value }).collect()
+        }
+        Value::Counter(sum, concurrent) => {
+            let base = |sum| WriteOp::Base { key: key.clone(), count: Count(sum), default: is_default };
+            winner_last(sum, concurrent).map(base).collect()
         }
         Value::Element(element) => vec![WriteOp::Add { key, elements: vec![element] }],
         Value::Flag => vec![WriteOp::Enable { key }],
-        Value::Counter(mut rest) => {
-            let mut ops = Vec::new();
-            while rest != 0 || ops.is_empty() {
-                let by = i64::try_from(rest).unwrap_or(if rest < 0 { i64::MIN } else { i64::MAX });
-                rest -= i128::from(by);
-                ops.push(WriteOp::Incr { key: key.clone(), by });
-            }
-            ops
-        }
     }
+}
+
+/// The values of a conflict in the order of their writes. Readers see the value that is written last.
+fn winner_last<T>(winner: T, concurrent: Vec<T>) -> impl Iterator<Item = T> {
+    concurrent.into_iter().take(RESTORED_VALUES_MAX - 1).rev().chain([winner])
 }
 
 /// Flattens a cell into its values. An empty set and a disabled flag have no values.
@@ -250,7 +261,11 @@ fn flatten(content: &Content, field: &[String], lifetime: Lifetime, values: &mut
             let concurrent = siblings.iter().map(|sibling| &sibling.value).filter(|other| *other != value);
             insert(None, Value::Register(value.clone(), concurrent.cloned().collect()), lifetime);
         }
-        Content::Counter { count } => insert(None, Value::Counter(count.0), Lifetime::Permanent),
+        Content::Counter { count, siblings } => {
+            let sums = siblings.iter().filter_map(|sibling| sibling.value.as_text()?.parse().ok());
+            let concurrent = sums.filter(|other| *other != count.0).collect();
+            insert(None, Value::Counter(count.0, concurrent), Lifetime::Permanent);
+        }
         Content::Set { elements } => {
             elements
                 .iter()
@@ -323,7 +338,8 @@ mod tests {
             content["key"] = "k".into();
             serde_json::from_value(content.take()).unwrap()
         };
-        let plan = Plan::new(&cell(&mut wanted), present.map(|mut present| cell(&mut present)).as_ref(), NOW);
+        let plan =
+            Plan::new(&cell(&mut wanted), present.map(|mut present| cell(&mut present)).as_ref(), false, NOW);
         (json!(plan.ops), plan.omitted)
     }
 
@@ -374,6 +390,16 @@ mod tests {
         }
         let (ops, _) = plan(conflict, Some(json!({"kind": "register", "value": "newer"})));
         assert_eq!(ops, json!([{"op": "del", "key": "k", "kind": "register"}, set("a"), enable]));
+    }
+
+    #[test]
+    fn a_counter_is_replaced_by_one_base_for_each_of_its_sums() {
+        let sibling = |value| json!({"value": value, "origin": "ada", "at_unix_ms": 1});
+        let wanted = json!({"kind": "counter", "count": 5, "siblings": [sibling("5"), sibling("-7")]});
+        let (ops, _) = plan(wanted.clone(), Some(json!({"kind": "counter", "count": 5})));
+        let winner = json!({"op": "base", "key": "k", "count": 5, "concurrent": true});
+        assert_eq!(ops, json!([{"op": "base", "key": "k", "count": -7}, winner]));
+        assert_eq!(plan(wanted.clone(), Some(wanted)).0, json!([]));
     }
 
     #[test]

@@ -19,7 +19,7 @@ pub(super) fn digest(content: &KeyContent) -> Digest {
                 Sibling::distinct(siblings).into_iter().map(|it| Digest::of("value", it.value.as_bytes()));
             Digest::of("shown value", value.as_bytes()) + sum(values)
         }
-        KeyContent::Counter(total) => Digest::of("counter", &total.to_le_bytes()),
+        KeyContent::Counter { total, .. } => Digest::of("counter", &total.to_le_bytes()),
         KeyContent::Set(elements) => sum(elements.iter().map(|it| Digest::of("element", it.as_bytes()))),
         KeyContent::Flag => Digest::of("flag", &[]),
         KeyContent::Map(fields) => sum(fields.iter().map(|(name, field)| {
@@ -42,7 +42,7 @@ pub(in crate::ops::keys) fn preview(content: &KeyContent) -> String {
             [] | [_] => quoted(value),
             values => format!("conflict: {}", join(values.iter().map(|it| quoted(&it.value)), " or ")),
         },
-        KeyContent::Counter(total) => total.to_string(),
+        KeyContent::Counter { total, .. } => total.to_string(),
         KeyContent::Set(elements) => format!("{{{}}}", join(elements.iter().map(quoted), ", ")),
         KeyContent::Flag => "on".to_owned(),
         KeyContent::Map(fields) => {
@@ -95,7 +95,7 @@ mod tests {
 
     #[test]
     fn different_contents_have_different_digests_and_short_escaped_previews() {
-        let map = |name: &str| KeyContent::Map([(name.to_owned(), KeyContent::Counter(5))].into());
+        let map = |name: &str| KeyContent::Map([(name.to_owned(), KeyContent::counter(5))].into());
         let shortened = format!("\"{}…", "é".repeat(PREVIEW_CHARS_MAX - 1));
         let mut digests = Vec::new();
         for (content, expected) in [
@@ -105,7 +105,7 @@ mod tests {
             (register(&["\n\u{1b}"]), r#""\n\u{1b}""#),
             (register(&[&"é".repeat(100)]), &shortened),
             (register(&[&"é".repeat(101)]), &shortened),
-            (KeyContent::Counter(5), "5"),
+            (KeyContent::counter(5), "5"),
             (KeyContent::Set(vec![value("5")]), r#"{"5"}"#),
             (KeyContent::Flag, "on"),
             (map("a"), "{a: 5}"),

@@ -10,7 +10,7 @@ use chinwag_api::{
     WriteOp, WriteRequest,
 };
 use chinwag_base::{Key, Value};
-use chinwag_crdt::{LeaseDuration, Op, Outcome};
+use chinwag_crdt::{CounterBase, LeaseDuration, Op, Outcome};
 use chinwag_gossip::Wait;
 use chinwag_os::clock;
 use std::path::PathBuf;
@@ -177,6 +177,10 @@ fn plain_ops(key: Key, op: &WriteOp) -> Result<Vec<Op>, Failure> {
         WriteOp::Set { value, .. } => Op::Set { key, value: value_of(value)? },
         WriteOp::Del { kind, .. } => if_present(Op::Delete { key, kind: kind.map(kind_of).transpose()? }),
         WriteOp::Incr { by, .. } => Op::Increment { key, by: *by },
+        WriteOp::Base { count, default, .. } => {
+            let too_large = || Failure::new(Kind::Overflow, "the size of a counter's base is below 2^64");
+            Op::Base { key, base: CounterBase::new(count.0, *default).ok_or_else(too_large)? }
+        }
         WriteOp::Add { elements, .. } => return each(elements, |key, element| Op::Add { key, element }),
         WriteOp::Rm { elements, .. } => {
             return each(elements, |key, element| if_present(Op::Remove { key, element }));
@@ -242,6 +246,7 @@ fn operation_result(op: WriteOp, outcomes: &[Outcome], replaced: Vec<ReplacedVal
             let sum = if let Some(Outcome::Count(sum)) = outcomes.last() { *sum } else { 0 };
             OperationResult::Incr { key, by, count: Count(sum) }
         }
+        WriteOp::Base { key, count, .. } => OperationResult::Base { key, count },
         WriteOp::Add { key, .. } => OperationResult::Add { key, added: changed(), size: size() },
         WriteOp::Rm { key, .. } => OperationResult::Rm { key, removed: changed(), size: size() },
         WriteOp::Enable { key } => OperationResult::Enable { key },

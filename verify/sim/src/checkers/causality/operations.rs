@@ -82,6 +82,10 @@ pub(super) fn judge(pasts: &Pasts, requests: &mut Requests, delivery: &Delivery)
 
     // A transfer shows the difference between two states, and not the operations between them.
     let Some(dot) = delivery.write else { return Some(Verdict::Exempt(Exemption::Transfer)) };
+    // The change that a base makes depends on what each member had, so `Imports` checks the totals instead.
+    if requests.on_key(key).any(|it| matches!(it.op, Op::Base { .. })) {
+        return None;
+    }
     let write = pasts.write(dot);
     let is_explained = match write {
         Some(write) if *source != Source::Local && write.what != ChangeKind::NoEffect => {
