@@ -5,7 +5,7 @@
 //! That is [`ChangeKind::Added`] for her, but [`ChangeKind::NoEffect`] for bob, who has just added "milk"
 //! himself.
 
-use crate::{Dot, Effect, Hlc, Kind, Sibling};
+use crate::{Dot, Effect, Hlc, Kind, RegisterStamp, Sibling};
 use chinwag_base::{Key, Value};
 use std::collections::BTreeMap;
 
@@ -30,6 +30,8 @@ pub struct Change {
     pub overwritten: Option<Box<ChangeKind>>,
     /// The register's values that the change has removed, but for those with a lease. The winner is last.
     pub replaced: Vec<Sibling>,
+    /// The stamp of the stored register, if the write has changed it. `None` in a state transfer.
+    pub stamp: Option<RegisterStamp>,
     /// The register's values after the change, the winner first. Empty unless the register has concurrent
     /// values, or a value has survived a removal.
     pub siblings: Vec<Value>,
@@ -123,6 +125,7 @@ impl Change {
             what,
             overwritten: None,
             replaced: Vec::new(),
+            stamp: None,
             siblings: Vec::new(),
             kinds: Vec::new(),
             local: false,

@@ -388,7 +388,9 @@ impl Replica {
         change.is_expiry = self.removes_only_expired(entry);
         let ((), effects) = self.cells.alter(&entry.key, entry.effect.kind(), |cell, delta| {
             change.replaced = cell.unleased_siblings(|dot| entry.removed.contains(dot));
+            let stamp_before = cell.register.stamp();
             change.what = cell.apply(entry, is_removed, delta);
+            change.stamp = Some(cell.register.stamp()).filter(|stamp| *stamp != stamp_before);
             change.siblings = cell.siblings_after(&change.what);
             change.kinds = cell.kinds().collect();
         });

@@ -26,6 +26,9 @@ const CHANGES_DEFAULT: u32 = 100;
 ///
 /// Each member keeps the last 10 values that it has seen replaced or deleted, for 30 days. Counters, sets,
 /// and values with a --ttl or --ephemeral leave none. `chinwag get KEY --back N` prints a value exactly.
+///
+/// A row `gap` stands where values may be missing, as after a --ttl, a bulk write, a state transfer or a
+/// crash. The values below it have no number, so --back fails for them; --json has their exact bytes.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag history --since yesterday
@@ -201,7 +204,12 @@ pub(super) fn earlier_cell(past: &Past, back: u32) -> Result<Cell, Failure> {
     let Some((write, value)) = past.back(back).and_then(|write| Some((write, write.what.value()?))) else {
         let message = format!("{} has no value {back} back on this member", key_path(&past.key, &past.field));
         let hint = format!("chinwag history {}", key_arguments(&past.key, &past.field));
-        return Err(Failure::new(Kind::NoSuchKey, message).hint(hint));
+        let mut failure = Failure::new(Kind::NoSuchKey, message).hint(hint);
+        if back > 0 && past.writes.iter().any(|write| write.gap_after) {
+            failure =
+                failure.because("its history has a gap: the older values that it lists may be further back");
+        }
+        return Err(failure);
     };
     let origin = write.origin.clone().unwrap_or_default();
     let sibling = Sibling { value: value.clone(), origin, at_unix_ms: write.at_unix_ms, dot: String::new() };

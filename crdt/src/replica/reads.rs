@@ -6,7 +6,7 @@
 
 use super::Replica;
 use crate::lease::Shown;
-use crate::{Cell, Dot, Dots, Hlc, KeyContent, Kind, Sibling};
+use crate::{Cell, Dot, Dots, Hlc, KeyContent, Kind, RegisterStamp, Sibling};
 use chinwag_base::{Digest, Key, Value};
 use std::ops::Bound;
 
@@ -50,6 +50,11 @@ impl Replica {
     pub fn sole_write(&self, key: &Key) -> Option<(Dot, Hlc)> {
         let stored = self.cells.cell(key).sole_value()?;
         (!self.cells.has_live_field(key)).then(|| (stored.dot(), stored.hlc))
+    }
+
+    /// The stamp of the stored register under a key, including values that are hidden.
+    pub fn register_stamp(&self, key: &Key) -> RegisterStamp {
+        self.cells.cell(key).register.stamp()
     }
 
     /// Whether the set under a key has an element.

@@ -9,7 +9,7 @@
 use crate::compact_dot::CompactDot;
 use crate::delta::{CellDelta, TermBuilder};
 use crate::read::{KeyContent, Sibling};
-use crate::{Dot, Hlc};
+use crate::{Dot, Hlc, RegisterStamp};
 use chinwag_base::{Digest, Key, Value};
 use std::cmp::Reverse;
 
@@ -91,6 +91,10 @@ impl Register {
 
     pub(crate) fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
         self.stored().iter().map(StoredValue::dot)
+    }
+
+    pub(crate) fn stamp(&self) -> RegisterStamp {
+        RegisterStamp::of_writes(self.stored().iter().map(|stored| (stored.dot(), stored.hlc)))
     }
 
     pub(crate) fn insert(&mut self, Sibling { value, hlc, dot }: Sibling, delta: &mut CellDelta<'_>) {

@@ -24,7 +24,7 @@ use catalog::CatalogNotifier;
 use chinwag_base::DiskError;
 use chinwag_base::limits::TASK_STUCK_MS;
 use chinwag_base::relay::RelayAddress;
-use chinwag_base::{Core, Generation, Lane, Moment, NodeId, RequestId};
+use chinwag_base::{Core, Generation, Lane, Moment, NodeId, RequestId, WallTime};
 use chinwag_gossip::Input as Gossip;
 use chinwag_membership::Input as Membership;
 use chinwag_net::transport::NetEvent;
@@ -247,6 +247,9 @@ impl Driver {
         self.connections.update_routing(self.node.membership());
         self.update_catalog();
         self.hidden_files.on_turn(&self.node);
+        if self.node.is_recovered() {
+            self.past.record_clock(self.node.gossip().replica());
+        }
         self.watch.track_replication(clock::wall, self.node.gossip());
         self.reporter.track_syncs(self.node.gossip());
         self.reporter.flush(now, clock::wall, &self.node);
@@ -495,6 +498,7 @@ impl Driver {
         match command {
             Command::Recover(gossip, damage) => {
                 damage.into_iter().for_each(|event| self.reporter.emit(event));
+                self.past.resume(gossip.replica());
                 self.node.recover(now, clock::wall(), *gossip);
                 self.disks.on_recovered(now, &self.node);
                 self.hidden_files.on_turn(&self.node);
@@ -660,11 +664,7 @@ impl Driver {
         self.update_gauges_for(event);
 
         let wall = clock::wall();
-        if let Event::Gossip(chinwag_gossip::Event::Applied { change, path, .. }) = event
-            && !self.reporter.join_time().is_after(change, *path)
-        {
-            self.past.record(wall, change, matches!(path, chinwag_gossip::Path::Transferred { .. }));
-        }
+        self.record_past(wall, event);
 
         let now = clock::now();
         self.recorder.on_event(now, wall, event, &self.node);
@@ -674,6 +674,21 @@ impl Driver {
             self.watch.on_event(wall, event, replica, self.reporter.names(), self.reporter.join_time());
         self.reporter.on_event(now, wall, event, &seen, &self.node);
         self.events.bus().publish_changes(seen);
+    }
+
+    fn record_past(&self, wall: WallTime, event: &Event) {
+        use chinwag_gossip::{Event as Gossip, Path};
+        match event {
+            Event::Gossip(Gossip::Applied { change, path, .. }) => {
+                if self.reporter.join_time().is_after(change, *path) {
+                    self.past.record_gap(change);
+                } else {
+                    self.past.record(wall, change, matches!(path, Path::Transferred { .. }));
+                }
+            }
+            Event::Gossip(Gossip::TransferDone { .. }) => self.past.record_skipped_writes(),
+            _ => {}
+        }
     }
 
     fn update_gauges_for(&self, event: &Event) {

@@ -129,6 +129,9 @@ pub struct PastWrite {
     pub is_current: bool,
     /// Whether the key has, or had, a concurrently written value beside this one.
     pub is_concurrent: bool,
+    /// Whether the key may have had values between this write and the next newer one, which this node has not
+    /// kept. So this is not known to be the write before that one.
+    pub has_gap_after: bool,
 }
 
 impl PastWrite {
@@ -139,6 +142,7 @@ impl PastWrite {
             at: from_unix_ms(write.at_unix_ms),
             is_current: write.current,
             is_concurrent: write.concurrent,
+            has_gap_after: write.gap_after,
         }
     }
 }

@@ -173,6 +173,7 @@ impl Node {
 
     /// Lists the current values of `key`, and the last ones that this node has seen replaced or deleted,
     /// newest first. `field` is the path to a field of a map, and empty for the key itself.
+    /// Check [`PastWrite::has_gap_after`] before you undo a write.
     ///
     /// # Errors
     /// [`ErrorKind::NoSuchKey`] or [`ErrorKind::WrongKind`] if there is no such value.

@@ -22,7 +22,7 @@ pub struct Past {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PastWrite {
     /// The number of a value: 0 for the one that a read returns, and from 1 for the others.
-    /// Absent for a deletion.
+    /// Absent for a deletion, and for a value beyond a gap, whose distance is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub back: Option<u32>,
     /// `set` with its value, or `del`.
@@ -40,6 +40,10 @@ pub struct PastWrite {
     /// the result of the writes that this member has missed, so writes after the value may be missing.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub transferred: bool,
+    /// Whether a gap follows this write: the key may have had values between it and the next newer one, which
+    /// this member has not kept.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub gap_after: bool,
 }
 
 /// The reply to `DELETE /v1/past/KEY`.

@@ -1,6 +1,6 @@
 //! The private decoders of stored rows, for the fuzz targets only.
 
-use crate::past::PastValue;
+use crate::past::PastRow;
 use crate::rows::{Checksummed as _, row_at};
 use crate::state::OpenInvite;
 use crate::{dht, members};
@@ -27,7 +27,7 @@ pub fn reencode(kind: RowKind<'_>, row: &[u8]) -> Option<Vec<u8>> {
         RowKind::Log => <(u64, Row)>::from_row(row).ok()?.to_row(),
         RowKind::Cell => <(Key, u32, Vec<Part>)>::from_row(row).ok()?.to_row(),
         RowKind::Invite => OpenInvite::from_row(row).ok()?.to_row(),
-        RowKind::Past => row_at::<PastValue>(row)?.0.to_row(),
+        RowKind::Past => row_at::<PastRow>(row)?.0.to_row(),
         RowKind::Members => members::decode(&[&members::header()[..], row].concat()).ok()?.to_row(),
         RowKind::Record { id } => dht::read_row(id, row).ok()?.to_row(),
     })

@@ -1,14 +1,16 @@
 //! The past: the values that this member has seen replaced or deleted, for `chinwag history`.
 //!
-//! It is local, and no part of the replicated state. The file `past` has a header, and then a checksummed row
-//! for each value. Rows are appended and synced in the background, so a crash may lose those of the last
-//! second. The file is rewritten when it has grown, and when it has values that were dropped an hour ago. A
-//! second file has the [`Arrivals`] of late writes.
+//! It is local, and no part of the replicated state. The file `past` has a header, and then checksummed
+//! rows. They are appended and synced in the background, so a crash may lose those of the last second. A value
+//! that is missing, for this or another reason, leaves a gap ([`row`]). The file is rewritten when it has
+//! grown, and when it has values that were dropped an hour ago. A second file has the [`Arrivals`] of late
+//! writes.
 
 mod arrivals;
+mod row;
 mod values;
 
-pub(crate) use values::PastValue;
+pub(crate) use row::PastRow;
 pub use values::TimedWrite;
 
 use crate::layout::DataFile;
@@ -16,11 +18,12 @@ use crate::plain_file;
 use crate::rows::{row_at, to_row};
 use arrivals::Arrivals;
 use chinwag_base::limits::{PAST_BYTES_MAX, PAST_TTL_MS};
-use chinwag_base::{Key, NodeId, ReservedPrefix, WallTime};
-use chinwag_crdt::Change;
+use chinwag_base::{Digest, Key, NodeId, ReservedPrefix, WallTime};
+use chinwag_crdt::{Change, RegisterStamp, Replica};
 use chinwag_os::fs::{private_options, replace, sync_dir};
 use chinwag_os::task::spawn_blocking;
 use chinwag_os::{clock, lock};
+use row::Successor;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::ops::Bound;
@@ -28,7 +31,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::Notify;
-use values::PastValues;
+use values::{PastValue, PastValues, is_of_register};
 
 /// The name that `join` gives the file.
 const OLD_PAST: &str = DataFile::OldPast.name();
@@ -36,7 +39,9 @@ const ARRIVALS: &str = DataFile::Arrivals.name();
 /// Minimum time between two writes of that file, which is rewritten as a whole.
 const ARRIVALS_SAVE_SPACING: Duration = Duration::from_secs(10);
 /// The format's name and version.
-const HEADER: &[u8] = b"chinwag past 1\n";
+const HEADER: &[u8] = b"chinwag past 2\n";
+/// In this version each row is a [`PastValue`].
+const HEADER_1: &[u8] = b"chinwag past 1\n";
 /// The file is rewritten when it is twice as large as the values in memory, so it never exceeds this size.
 const FILE_BYTES_MAX: usize = 2 * PAST_BYTES_MAX;
 /// A smaller file isn't rewritten for its size, or a single busy key would cause a rewrite at each save.
@@ -62,19 +67,27 @@ struct SharedPast {
 #[derive(Default)]
 struct PastMemory {
     values: PastValues,
-    /// The values to append to the file. Above [`PAST_BYTES_MAX`] they are only counted, and the file is
-    /// rewritten.
-    unsaved: Vec<PastValue>,
-    unsaved_bytes: usize,
+    unsaved: UnsavedRows,
+    /// The digest of the replica's clock whose writes are all recorded.
+    covered: Option<Digest>,
     arrivals: Arrivals,
     have_arrivals_changed: bool,
+}
+
+/// The rows to append to the file. Above [`PAST_BYTES_MAX`] they are only counted, and the file is rewritten.
+#[derive(Default)]
+struct UnsavedRows {
+    rows: Vec<PastRow>,
+    bytes: usize,
+    /// Whether a [`PastRow::Covered`] is due.
+    has_new_clock: bool,
 }
 
 struct PastFile {
     path: PathBuf,
     /// The file's size; `None` if it is missing or may end in a torn row, so that it must be rewritten.
     bytes: Option<usize>,
-    rows: usize,
+    values: usize,
 }
 
 impl Past {
@@ -82,11 +95,11 @@ impl Past {
     pub(crate) fn open(path: PathBuf, is_recording: bool) -> Self {
         let arrivals = Arrivals::decode(&read_file(&path.with_file_name(ARRIVALS)));
         let mut memory = PastMemory { arrivals, ..PastMemory::default() };
-        let mut file = PastFile { path, bytes: None, rows: 0 };
+        let mut file = PastFile { path, bytes: None, values: 0 };
         // A process that was killed during a rewrite has left it.
         let _absent = fs::remove_file(plain_file::temporary_path(&file.path));
         if is_recording {
-            file.read(&mut memory.values);
+            file.read(&mut memory);
         } else {
             let _absent = fs::remove_file(&file.path);
             let _absent = fs::remove_file(file.path.with_file_name(OLD_PAST));
@@ -101,24 +114,68 @@ impl Past {
         }))
     }
 
+    /// Finds the gaps that the end of the last process has left. Call it before the first change of `replica`.
+    pub fn resume(&self, replica: &Replica) {
+        if lock(&self.0.memory).covered != Some(replica.clock_digest()) {
+            self.record_skipped_writes();
+        }
+        self.update(|values, on_row| values.check_registers(|key| replica.register_stamp(key), on_row));
+    }
+
+    /// Notes that each change of `replica` so far has been recorded.
+    pub fn record_clock(&self, replica: &Replica) {
+        let digest = Some(replica.clock_digest());
+        let mut memory = lock(&self.0.memory);
+        if std::mem::replace(&mut memory.covered, digest) != digest && memory.values.bytes() > 0 {
+            self.wake_saver(&memory.unsaved);
+            memory.unsaved.has_new_clock = true;
+        }
+    }
+
+    /// Notes that the replica covers writes whose changes it has never shown, as after a state transfer.
+    pub fn record_skipped_writes(&self) {
+        self.update(|values, on_row| {
+            if values.bytes() > 0 {
+                values.add(PastRow::SkippedWrites, on_row);
+            }
+        });
+    }
+
+    /// Stores a gap in place of the values that `change` has replaced.
+    pub fn record_gap(&self, change: &Change) {
+        if is_of_register(change) {
+            self.update(|values, on_row| values.set_successor(&change.key, Successor::Gap, on_row));
+        }
+    }
+
     /// Stores the arrival of `change`, and the values that it has replaced in a user's key.
     /// `is_transferred` means that a state transfer has brought the change.
     pub fn record(&self, now: WallTime, change: &Change, is_transferred: bool) {
         self.record_arrival(now, change);
-        if change.replaced.is_empty()
+        if !is_of_register(change)
             || !self.0.is_recording
             || ReservedPrefix::of(change.key.as_str()).is_some()
         {
             return;
         }
-        let PastMemory { values, unsaved, unsaved_bytes, .. } = &mut *lock(&self.0.memory);
-        values.record(now, change, is_transferred, |value| {
-            if *unsaved_bytes == 0 {
-                self.0.has_unsaved.notify_one();
-            }
-            *unsaved_bytes = unsaved_bytes.saturating_add(value.bytes());
-            unsaved.extend((*unsaved_bytes <= PAST_BYTES_MAX).then(|| value.clone()));
+        self.update(|values, on_row| values.record(now, change, is_transferred, on_row));
+    }
+
+    /// Changes the values, and queues the rows that `change` reports for the file.
+    fn update(&self, change: impl FnOnce(&mut PastValues, &mut dyn FnMut(&PastRow))) {
+        let PastMemory { values, unsaved, .. } = &mut *lock(&self.0.memory);
+        change(values, &mut |row| {
+            self.wake_saver(unsaved);
+            unsaved.bytes = unsaved.bytes.saturating_add(row.bytes());
+            unsaved.rows.extend((unsaved.bytes <= PAST_BYTES_MAX).then(|| row.clone()));
         });
+    }
+
+    /// Call it before an addition to `unsaved`.
+    fn wake_saver(&self, unsaved: &UnsavedRows) {
+        if unsaved.bytes == 0 && !unsaved.has_new_clock {
+            self.0.has_unsaved.notify_one();
+        }
     }
 
     fn record_arrival(&self, now: WallTime, change: &Change) {
@@ -148,6 +205,16 @@ impl Past {
         name: impl Fn(&NodeId) -> String,
     ) -> Vec<TimedWrite> {
         lock(&self.0.memory).values.writes(key, now, name)
+    }
+
+    /// Whether the register with this stamp has directly followed the newest earlier value of `key`.
+    pub fn is_followed_by(&self, key: &Key, stamp: RegisterStamp) -> bool {
+        lock(&self.0.memory).values.successor(key) == Some(Successor::Register(stamp))
+    }
+
+    /// When the oldest of all earlier values has ended, by this machine's clock.
+    pub fn oldest(&self, now: WallTime) -> Option<WallTime> {
+        lock(&self.0.memory).values.oldest(now)
     }
 
     /// The first `count` keys and fields from `start` on that have earlier values.
@@ -216,8 +283,13 @@ impl Past {
     fn save(&self) {
         let mut file = lock(&self.0.file);
         let Some(file) = file.as_mut() else { return };
-        let (unsaved, bytes) = lock(&self.0.memory).take_unsaved();
-        let kept_bytes = lock(&self.0.memory).values.bytes();
+        let mut memory = lock(&self.0.memory);
+        let UnsavedRows { rows: mut unsaved, bytes, has_new_clock } = std::mem::take(&mut memory.unsaved);
+        if has_new_clock || bytes > 0 {
+            unsaved.extend(memory.covered.map(PastRow::Covered));
+        }
+        let kept_bytes = memory.values.bytes();
+        drop(memory);
         let file_bytes_max = (2 * kept_bytes).clamp(REWRITE_BYTES_MIN, FILE_BYTES_MAX);
         if bytes > PAST_BYTES_MAX || !unsaved.is_empty() && file.append(&unsaved, file_bytes_max).is_err() {
             // After a failure the next save tries again.
@@ -244,10 +316,10 @@ impl Past {
         let mut file = lock(&self.0.file);
         let mut memory = lock(&self.0.memory);
         memory.values.expire(now);
-        let rows = memory.values.all().count();
+        let values = memory.values.all().count();
         drop(memory);
         let Some(file) = file.as_mut() else { return };
-        if file.rows != rows
+        if file.values != values
             && let Err(error) = self.rewrite(file)
         {
             tracing::debug!(target: "chinwag::store", %error, "cannot save the past values");
@@ -263,62 +335,74 @@ impl Past {
 
     fn rewrite(&self, file: &mut PastFile) -> io::Result<()> {
         let mut memory = lock(&self.0.memory);
-        memory.take_unsaved();
-        let values: Vec<PastValue> = memory.values.all().cloned().collect();
+        memory.unsaved = UnsavedRows::default();
+        let values = memory.values.all().cloned();
+        let mut rows = Vec::from_iter(values.map(|(value, successor)| PastRow::Value(value, successor)));
+        rows.extend(memory.covered.map(PastRow::Covered));
         drop(memory);
-        file.replace(&values)
-    }
-}
-
-impl PastMemory {
-    fn take_unsaved(&mut self) -> (Vec<PastValue>, usize) {
-        (std::mem::take(&mut self.unsaved), std::mem::take(&mut self.unsaved_bytes))
+        file.replace(&rows)
     }
 }
 
 impl PastFile {
-    fn read(&mut self, values: &mut PastValues) {
+    fn read(&mut self, memory: &mut PastMemory) {
         let bytes = read_file(&self.path);
+        if let Some(mut rest) = bytes.strip_prefix(HEADER_1) {
+            // The size stays unknown, so the next save rewrites the file in the present version.
+            while let Some((value, len)) = row_at::<PastValue>(rest) {
+                memory.values.apply(value.into_row());
+                self.values += 1;
+                rest = &rest[len..];
+            }
+        }
         let Some(mut rest) = bytes.strip_prefix(HEADER) else { return };
-        while let Some((value, len)) = row_at(rest) {
-            values.insert(value);
-            self.rows += 1;
+        while let Some((row, len)) = row_at(rest) {
+            match row {
+                PastRow::Value(..) => self.values += 1,
+                PastRow::Covered(digest) => memory.covered = Some(digest),
+                PastRow::Successor(..) | PastRow::SkippedWrites => {}
+            }
+            memory.values.apply(row);
             rest = &rest[len..];
         }
         self.bytes = rest.is_empty().then_some(bytes.len());
     }
 
     /// Fails if the file must be rewritten instead, for example because it would exceed `bytes_max`.
-    fn append(&mut self, values: &[PastValue], bytes_max: usize) -> io::Result<()> {
-        let rows = encode(values);
-        let grown = self.bytes.take().map(|bytes| bytes + rows.len()).filter(|bytes| *bytes <= bytes_max);
+    fn append(&mut self, rows: &[PastRow], bytes_max: usize) -> io::Result<()> {
+        let encoded = encode(rows);
+        let grown = self.bytes.take().map(|bytes| bytes + encoded.len()).filter(|bytes| *bytes <= bytes_max);
         let grown = grown.ok_or(ErrorKind::FileTooLarge)?;
         let mut file = private_options().append(true).open(&self.path)?;
-        file.write_all(&rows)?;
-        file.sync_data()?;
+        file.write_all(&encoded)?;
+        // Writes of new keys and of counters cause no fsync here. Without this row, a start only adds gaps.
+        if !matches!(rows, [PastRow::Covered(_)]) {
+            file.sync_data()?;
+        }
         self.bytes = Some(grown);
-        self.rows += values.len();
+        self.values += count_values(rows);
         Ok(())
     }
 
-    fn replace(&mut self, values: &[PastValue]) -> io::Result<()> {
-        if values.is_empty() {
+    fn replace(&mut self, rows: &[PastRow]) -> io::Result<()> {
+        let values = count_values(rows);
+        if values == 0 {
             return self.remove();
         }
         self.bytes = None;
-        let rows = encode(values);
+        let encoded = encode(rows);
         // On a full disk the store needs the space of the partial file.
-        replace(&self.path, &[HEADER, &rows].concat())
+        replace(&self.path, &[HEADER, &encoded].concat())
             .inspect_err(|_| _ = fs::remove_file(plain_file::temporary_path(&self.path)))?;
         sync_dir(self.dir())?;
-        self.bytes = Some(HEADER.len() + rows.len());
-        self.rows = values.len();
+        self.bytes = Some(HEADER.len() + encoded.len());
+        self.values = values;
         Ok(())
     }
 
     fn remove(&mut self) -> io::Result<()> {
         self.bytes = None;
-        self.rows = 0;
+        self.values = 0;
         match fs::remove_file(&self.path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             removed => removed.and_then(|()| sync_dir(self.dir())),
@@ -337,10 +421,14 @@ fn read_file(path: &Path) -> Vec<u8> {
     bytes
 }
 
-fn encode(values: &[PastValue]) -> Vec<u8> {
-    let mut rows = Vec::new();
-    values.iter().for_each(|value| rows.extend_from_slice(&to_row(value)));
-    rows
+fn encode(rows: &[PastRow]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    rows.iter().for_each(|row| bytes.extend_from_slice(&to_row(row)));
+    bytes
+}
+
+fn count_values(rows: &[PastRow]) -> usize {
+    rows.iter().filter(|row| matches!(row, PastRow::Value(..))).count()
 }
 
 #[cfg(test)]

@@ -94,8 +94,10 @@ async fn values_in_conflict_and_those_that_a_state_transfer_replaces_are_listed(
     let flags = ["--listen", "127.0.0.1:0", "--catch-up-max", "64KiB", "--checkpoint-every", "64"];
     let [mut ada, mut bob] = env.overlay_with(["ada", "bob"], &flags).await;
     ada.write_everywhere(vec![set("note", "base"), set("plan", "old")]).await;
+    env.run_all("ada", &["set gone first", "del gone --wait all"]).await;
 
     bob.shut_down().await;
+    env.run_all("ada", &["set plan skipped", "set gone skipped", "del gone"]).await;
     ada.write(vec![set("note", "by ada"), set("plan", "new")]).await.unwrap();
     for n in 0..30 {
         ada.write(vec![set("large", &n.to_string().repeat(10_000))]).await.unwrap();
@@ -114,9 +116,14 @@ async fn values_in_conflict_and_those_that_a_state_transfer_replaces_are_listed(
         BACK WRITTEN ORIGIN OP VALUE
         0 [..] bob set "by bob" (in conflict)
         1 [..] ada set "by ada" (in conflict)
-        2 [..] ada set "base"
-        $ chinwag -n bob get plan --back 1
-        old
+        – – – gap (values may be missing here)
+        – [..] ada set "base"
+        $ chinwag -n bob history plan
+        BACK WRITTEN ORIGIN OP VALUE
+        0 [..] ada set "new"
+        – – – gap (values may be missing here)
+        – [..] ada set "old" (until a state transfer)
+        ! A state transfer skips the writes that this member has missed, so they aren't listed.
         $ chinwag -n bob set note both
         [..]
         ! ! this ends a conflict of note, and replaces 2 concurrent values:
@@ -128,8 +135,13 @@ async fn values_in_conflict_and_those_that_a_state_transfer_replaces_are_listed(
         0 [..] bob set "both"
         1 [..] bob set "by bob" (was in conflict)
         2 [..] ada set "by ada" (was in conflict)
-        3 [..] ada set "base""#;
+        – – – gap (values may be missing here)
+        – [..] ada set "base""#;
     assert_transcript(&env, session).await;
+    for key in ["plan", "gone"] {
+        env.run(&format!("-n bob get {key} --back 1")).await.exits(1).assert_stderr("has a gap");
+        assert_eq!(env.run(&format!("-n ada get {key} --back 1")).await.exits(0).out, "skipped");
+    }
 }
 
 #[tokio::test]
@@ -196,4 +208,79 @@ async fn a_join_time_that_is_too_late_hides_no_write_of_a_known_member() {
     bob.restart().await;
     env.run_all("bob", &["wait"]).await;
     assert_eq!(env.run("-n bob get note --back 1").await.exits(0).out.trim(), "two");
+}
+
+#[tokio::test]
+async fn a_value_with_a_ttl_leaves_a_gap_that_back_does_not_cross() {
+    let env = TestEnv::new();
+    let [mut ada] = env.overlay(["ada"]).await;
+    env.run_all("ada", &["set k monday", "set k tuesday --ttl 1h"]).await;
+    assert_eq!(env.run("get k --back 1").await.exits(0).out, "monday");
+    env.run_all("ada", &["set k wednesday", "set k thursday", "set brief one", "set brief two --ttl 1s"])
+        .await;
+    eventually("it has expired", async || ensure(ada.get("brief").await.is_err(), String::new)).await;
+
+    let session = r#"
+        $ chinwag history k
+        BACK WRITTEN ORIGIN OP VALUE
+        0 [..] ada set "thursday"
+        1 [..] ada set "wednesday"
+        – – – gap (values may be missing here)
+        – [..] ada set "monday"
+        $ chinwag get k --back 2
+        ! error: k has no value 2 back on this member
+        ! its history has a gap: the older values that it lists may be further back
+        ! try: chinwag history k
+        ? 1"#;
+    for _ in ["before a restart", "after it"] {
+        assert_transcript(&env, session).await;
+        env.run("get k --back 3").await.exits(1);
+        env.run("get brief --back 1").await.exits(1).assert_stderr("has a gap");
+        ada.shut_down().await;
+        ada.restart().await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn after_a_bulk_write_back_prints_the_last_value_or_fails() {
+    let env = TestEnv::new();
+    let [ada] = env.overlay(["ada"]).await;
+    // Together these values exceed the room, so the bulk write drops some of its own.
+    let keys = Vec::from_iter((0..160).map(|n| format!("host/{n}")));
+    let tuesday = format!("tuesday{}", " ".repeat(60_000));
+    for value in ["monday", &tuesday, "mistake"] {
+        for batch in keys.chunks(8) {
+            ada.write(batch.iter().map(|key| set(key, value)).collect()).await.unwrap();
+        }
+    }
+    let mut kept = 0;
+    for key in &keys {
+        if let Some(write) = ada.client.past(key, &[]).await.unwrap().back(1) {
+            assert!(write.what.value().unwrap().as_bytes() == tuesday.as_bytes(), "{key}");
+            kept += 1;
+        }
+    }
+    assert!((1..keys.len()).contains(&kept), "{kept}");
+}
+
+#[tokio::test]
+async fn a_restart_leaves_no_gap_unless_the_file_has_lost_its_end() {
+    let env = TestEnv::new();
+    let [mut ada] = env.overlay(["ada"]).await;
+    env.run_all("ada", &["set k a", "set k b", "set gone a", "del gone", "incr visits"]).await;
+    for _ in 0..2 {
+        ada.shut_down().await;
+        ada.restart().await;
+        env.run_all("ada", &["get k --back 1", "get gone --back 1"]).await;
+    }
+
+    let saved = std::fs::read(ada.data.join("past")).unwrap();
+    env.run_all("ada", &["set k c", "set gone b", "del gone"]).await;
+    ada.kill_9();
+    std::fs::write(ada.data.join("past"), saved).unwrap();
+    ada.restart().await;
+    for key in ["k", "gone"] {
+        env.run(&format!("get {key} --back 1")).await.exits(1).assert_stderr("has a gap");
+    }
 }

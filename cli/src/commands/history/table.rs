@@ -21,7 +21,14 @@ struct Row {
 pub(super) fn print_values(out: &mut Output, writes: &[PastWrite]) -> io::Result<()> {
     let columns =
         [("BACK", Align::Right), ("WRITTEN", Align::Left), ("ORIGIN", Align::Left), ("OP", Align::Left)];
-    print(out, &columns, &Vec::from_iter(writes.iter().map(value_row)))
+    let mut rows = Vec::new();
+    for write in writes {
+        if write.gap_after {
+            rows.push(gap_row(write));
+        }
+        rows.push(value_row(write));
+    }
+    print(out, &columns, &rows)
 }
 
 pub(super) fn print_changes(out: &mut Output, found: &KeyChanges) -> io::Result<()> {
@@ -56,6 +63,12 @@ fn value_row(write: &PastWrite) -> Row {
     let back = write.back.map_or_else(|| UNKNOWN.to_owned(), |back| back.to_string());
     let cells = vec![back, written(write, timestamp), writer(write), write.what.name().to_owned()];
     Row { at_unix_ms: write.at_unix_ms, cells, value: value(write), note: note(write) }
+}
+
+fn gap_row(older: &PastWrite) -> Row {
+    let cells = [UNKNOWN, UNKNOWN, UNKNOWN, "gap"].map(str::to_owned).to_vec();
+    let note = "(values may be missing here)".to_owned();
+    Row { at_unix_ms: older.at_unix_ms, cells, value: String::new(), note }
 }
 
 fn key_row(change: &KeyChange) -> Row {

@@ -225,20 +225,23 @@ function earlier(page, key, version) {
       h("td.by", `${write.origin ?? "another member"}, ${day(write.at_unix_ms)}`),
       h(
         "td",
-        write.back == null ? h("span.muted", "deleted") : h("code", isolated(brief(value(write), 200) || '""')),
+        write.what === "del" ? h("span.muted", "deleted") : h("code", isolated(brief(value(write), 200) || '""')),
         write.concurrent && h("span.muted", " · was in conflict"),
         write.transferred &&
-          h("span.muted", write.back == null ? " · found by a state transfer" : " · until a state transfer"),
+          h("span.muted", write.what === "del" ? " · found by a state transfer" : " · until a state transfer"),
       ),
     );
-  const argument = shell(key);
+  const gap = () => h("tr", h("td.num"), h("td.by", "gap"), h("td", h("span.muted", "values may be missing here")));
+  const rows = writes.flatMap((write) => (write.gap_after ? [gap(), row(write)] : [row(write)]));
+  const back = writes.find((write) => write.back != null)?.back;
+  const argument = back != null && shell(key);
   return h(
     "section.block",
     h("h2", "Earlier values"),
-    h("table.past", h("tbody", writes.map(row))),
+    h("table.past", h("tbody", rows)),
     writes.some((write) => write.transferred) &&
       h("p.muted.note", "A state transfer skips the writes that this member has missed, so they aren't listed."),
-    argument && h("p.muted.note", "To print one: ", h("code", isolated(command(page, `get ${argument} --back 1`)))),
+    argument && h("p.muted.note", "To print one: ", h("code", isolated(command(page, `get ${argument} --back ${back}`)))),
   );
 }
 

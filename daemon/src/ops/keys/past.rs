@@ -7,7 +7,7 @@ use crate::roster::Names;
 use crate::roster::names::key_as_arguments;
 use chinwag_api::{AppliedOp, Failure, Kind, Past, PastCleared, PastWrite};
 use chinwag_base::Key;
-use chinwag_crdt::{KeyContent, Sibling};
+use chinwag_crdt::{KeyContent, RegisterStamp, Sibling};
 use chinwag_node::Node;
 use chinwag_os::clock;
 use chinwag_os::task::spawn_blocking;
@@ -32,9 +32,14 @@ pub(crate) async fn list(state: &State, key: &str, field: &[String]) -> Result<P
         let replica = reader::read(node, names, Scope::Key(&key))?;
         let content = replica.get(&key);
         let current = content.as_ref().map_or(&[][..], siblings);
+        let stamp = RegisterStamp::of(current);
         let current = Vec::from_iter(Sibling::distinct(current).into_iter().cloned());
         let mut writes = current_writes(&current, names);
-        let earlier = past.timed_writes(&key, clock::wall(), |id| names.label(id));
+        let mut earlier = past.timed_writes(&key, clock::wall(), |id| names.label(id));
+        // A value whose lease is over is hidden before any write removes it.
+        if let Some(newest) = earlier.first_mut() {
+            newest.write.gap_after |= !past.is_followed_by(&key, stamp);
+        }
         writes.extend(earlier.into_iter().map(|timed| timed.write));
 
         if writes.is_empty() {
@@ -44,7 +49,8 @@ pub(crate) async fn list(state: &State, key: &str, field: &[String]) -> Result<P
             return Err(no_values_failure(&key, content.as_ref(), &fields, recording));
         }
 
-        let values = writes.iter_mut().filter(|write| write.what.value().is_some());
+        let before_gap = writes.iter_mut().take_while(|write| !write.gap_after);
+        let values = before_gap.filter(|write| write.what.value().is_some());
         for (write, back) in values.zip(u32::from(current.is_empty())..) {
             write.back = Some(back);
         }
@@ -64,6 +70,7 @@ pub(super) fn current_writes(current: &[Sibling], names: &Names) -> Vec<PastWrit
         current: true,
         concurrent: is_conflict,
         transferred: false,
+        gap_after: false,
     };
     current.iter().map(describe).collect()
 }

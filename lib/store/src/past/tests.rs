@@ -1,7 +1,7 @@
 use super::*;
 use chinwag_base::limits::{PAST_TTL_MS, PAST_VALUES_MAX, VALUE_BYTES_MAX};
 use chinwag_base::{ReplicaId, Value, hex};
-use chinwag_crdt::{ChangeKind, Dot, Hlc, Sibling};
+use chinwag_crdt::{ChangeKind, Dot, Hlc, LeaseDuration, Op, Sibling};
 use tempfile::TempDir;
 
 const NOON: WallTime = WallTime::from_unix_ms(1_800_000_000_000);
@@ -23,7 +23,8 @@ fn replace(past: &Past, ms: u64, key: &str, old: &str, new: Option<&str>) {
         None => ChangeKind::Deleted { kind: chinwag_crdt::Kind::Register, was, survives: false },
     };
     let replaced = vec![Sibling { value: value(old), hlc: Hlc::ZERO, dot: Dot::new(ReplicaId::ZERO, 1) }];
-    let change = Change { replaced, ..Change::new(key.parse().unwrap(), what) };
+    let stamp = Some(RegisterStamp::EMPTY);
+    let change = Change { replaced, stamp, ..Change::new(key.parse().unwrap(), what) };
     past.record(NOON.plus_ms(ms), &change, false);
 }
 
@@ -73,7 +74,10 @@ fn busy_keys_and_bulk_writes_displace_only_their_own_values() {
     for past in [past, open(&dir)] {
         assert_eq!(writes(&past, 0, "notes"), ["second", "first"]);
         assert_eq!(writes(&past, 0, "later"), ["del", "typo"]);
-        assert!(lock(&past.0.memory).values.all().map(PastValue::bytes).sum::<usize>() <= PAST_BYTES_MAX);
+        assert!(
+            lock(&past.0.memory).values.all().map(|(value, _)| value.bytes()).sum::<usize>()
+                <= PAST_BYTES_MAX
+        );
     }
     assert!(file(&dir).len() <= FILE_BYTES_MAX);
 }
@@ -201,12 +205,201 @@ fn the_file_keeps_whole_timestamps_and_the_mark_of_a_transfer() {
 
 /// The file of the first release. Don't change it.
 #[test]
-fn the_released_file_is_read_and_written_alike() {
-    let dir = tempfile::tempdir().unwrap();
-    let past = open(&dir);
-    replace(&past, 0, "k", "old", None);
-    past.close();
+fn the_released_file_is_read_and_converted() {
     let released = "6368696e776167207061737420310a1aa11018016b036f6c64000000000000000000000000000000\
         000000000000000000000000000000000000fd00505c18a301000000000100fd000000505c18a30100";
-    assert_eq!(hex::encode(&file(&dir)), released);
+    let mut member = Member::new();
+    fs::write(member.dir.path().join("past"), hex::decode(released).unwrap()).unwrap();
+    member.restart_after_crash();
+    assert_eq!(member.history("k"), "del old");
+    member.set("k", "new");
+    member.past.close();
+    assert!(file(&member.dir).starts_with(HEADER));
+    member.restart_after_crash();
+    assert_eq!(member.history("k"), "del old");
+}
+
+/// A replica and its past, connected as in the daemon.
+struct Member {
+    dir: TempDir,
+    replica: Replica,
+    past: Past,
+    now: WallTime,
+}
+
+impl Member {
+    fn new() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        Member { past: open(&dir), dir, replica: Replica::new(ReplicaId::ZERO), now: NOON }
+    }
+
+    fn write(&mut self, op: Op) {
+        self.replica.stage_local(&[op], self.now).unwrap();
+        for change in self.replica.commit() {
+            self.past.record(self.now, &change, false);
+        }
+        self.past.record_clock(&self.replica);
+    }
+
+    fn set(&mut self, key: &str, value: &str) {
+        self.write(set(key, value));
+    }
+
+    fn lease(&mut self, key: &str, value: &str) {
+        self.write(Op::Leased { term: LeaseDuration::Ms(3_600_000), op: Box::new(set(key, value)) });
+    }
+
+    fn del(&mut self, key: &str) {
+        self.write(Op::Delete { key: key.parse().unwrap(), kind: None });
+    }
+
+    /// Loses the unsaved rows, and no write.
+    fn restart_after_crash(&mut self) {
+        self.past = open(&self.dir);
+        self.past.resume(&self.replica);
+        self.past.record_clock(&self.replica);
+    }
+
+    /// The earlier values of `key`, its deletions and its gaps, newest first.
+    fn history(&self, key: &str) -> String {
+        let mut words = Vec::new();
+        for timed in self.past.timed_writes(&key.parse().unwrap(), self.now, NodeId::short) {
+            words.extend(timed.write.gap_after.then(|| "gap".to_owned()));
+            words.push(timed.write.what.value().map_or("del", |value| value.as_text().unwrap()).to_owned());
+        }
+        words.join(" ")
+    }
+}
+
+fn set(key: &str, value: &str) -> Op {
+    Op::Set { key: key.parse().unwrap(), value: Value::new(value.as_bytes()).unwrap() }
+}
+
+#[test]
+fn a_value_with_a_lease_leaves_a_gap_and_a_repetition_none() {
+    let mut member = Member::new();
+    member.set("k", "a");
+    member.set("k", "b");
+    member.set("k", "b");
+    member.lease("k", "c");
+    member.lease("k", "c");
+    assert_eq!(member.history("k"), "b a");
+    member.set("k", "d");
+    member.del("k");
+    member.lease("k", "e");
+    assert_eq!(member.history("k"), "del d gap b a");
+    member.del("k");
+    member.past.save();
+    member.restart_after_crash();
+    assert_eq!(member.history("k"), "gap del d gap b a");
+}
+
+#[test]
+fn a_value_that_is_dropped_or_not_stored_leaves_a_gap() {
+    // The last of many small values aren't stored. Of large ones, those before the room is full are dropped.
+    for (keys, padding, lost) in [(4_200, 900, 4_199), (150, 60_000, 130)] {
+        let mut member = Member::new();
+        let key = |n: usize| format!("host/{n}");
+        for n in [0, lost] {
+            member.now = member.now.plus_ms(1_000);
+            member.set(&key(n), "monday");
+            member.set(&key(n), "tuesday");
+        }
+        member.now = member.now.plus_ms(1_000);
+        let wednesday = format!("wednesday{}", " ".repeat(padding));
+        for value in [wednesday.as_str(), "mistake"] {
+            (0..keys).for_each(|n| member.set(&key(n), value));
+            member.now = member.now.plus_ms(1_000);
+        }
+        member.past.save();
+        for _ in ["before a restart", "after it"] {
+            assert_eq!(member.history(&key(0)), format!("{wednesday} tuesday monday"));
+            assert_eq!(member.history(&key(lost)), "gap tuesday monday");
+            member.restart_after_crash();
+        }
+    }
+}
+
+#[test]
+fn a_value_that_has_expired_by_a_wrong_clock_leaves_a_gap() {
+    let mut member = Member::new();
+    member.set("k", "a");
+    member.set("k", "b");
+    member.now = NOON.plus_ms(2 * PAST_TTL_MS);
+    member.set("k", "c");
+    member.now = NOON;
+    member.set("k", "d");
+    assert_eq!(member.history("k"), "c gap a");
+    member.past.expire(NOON);
+    assert_eq!(member.history("k"), "c gap a");
+}
+
+#[test]
+fn a_crash_leaves_gaps_only_if_it_has_lost_rows() {
+    let mut member = Member::new();
+    for key in ["quiet", "toggled", "deleted"] {
+        member.set(key, "a");
+        member.set(key, "b");
+    }
+    member.del("deleted");
+    member.past.save();
+    member.set("new key", "a");
+    member.past.save();
+    member.restart_after_crash();
+    let histories = |member: &Member| ["quiet", "toggled", "deleted"].map(|key| member.history(key));
+    assert_eq!(histories(&member), ["a", "a", "del b a"]);
+
+    // Both keys end as they were.
+    member.set("toggled", "lost");
+    member.set("toggled", "b");
+    member.set("deleted", "lost");
+    member.del("deleted");
+    for _ in 0..2 {
+        member.restart_after_crash();
+        assert_eq!(histories(&member), ["a", "gap a", "gap del b a"]);
+        member.past.save();
+    }
+    member.set("toggled", "c");
+    assert_eq!(member.history("toggled"), "b gap a");
+}
+
+#[test]
+fn values_that_the_disk_has_refused_leave_a_gap_after_a_restart() {
+    let mut member = Member::new();
+    member.set("k", "a");
+    member.set("k", "b");
+    member.past.save();
+    // Neither an append nor a rewrite succeeds while a directory has the file's name.
+    let path = member.dir.path().join("past");
+    let saved = file(&member.dir);
+    fs::remove_file(&path).unwrap();
+    fs::create_dir(&path).unwrap();
+    member.set("k", "c");
+    member.past.close();
+    assert_eq!(member.history("k"), "b a");
+
+    fs::remove_dir(&path).unwrap();
+    fs::write(&path, saved).unwrap();
+    member.restart_after_crash();
+    assert_eq!(member.history("k"), "gap a");
+}
+
+#[test]
+fn a_file_that_is_cut_anywhere_shows_no_wrong_value_before_a_gap() {
+    let mut member = Member::new();
+    for value in ["a", "b", "c"] {
+        member.set("k", value);
+        member.past.save();
+        member.del("k");
+        member.past.save();
+    }
+    let intact = file(&member.dir);
+    for at in 0..=intact.len() {
+        fs::write(member.dir.path().join("past"), &intact[..at]).unwrap();
+        member.restart_after_crash();
+        let history = member.history("k");
+        let is_whole = history == "del c del b del a";
+        assert!(is_whole || history.is_empty() || history.starts_with("gap"), "{history} at {at}");
+        assert_eq!(is_whole, at == intact.len());
+    }
 }

@@ -5,11 +5,14 @@
 //! of newer values of its key, or the number of other keys that were overwritten before it in the same
 //! second, if that is higher. So busy keys and bulk writes displace their own values before that of a single
 //! overwritten key. Once half of the room is in use, a value above [`CROWDED_RANK_MAX`] isn't stored at all.
+//!
+//! The numbered rules for gaps are in [`super::row`].
 
+use super::row::{PastRow, Successor};
 use chinwag_api::{AppliedOp, PastWrite};
 use chinwag_base::limits::{PAST_BYTES_MAX, PAST_TTL_MS, PAST_VALUES_MAX};
 use chinwag_base::{Key, NodeId, Value, WallTime};
-use chinwag_crdt::{Change, ChangeKind, Hlc};
+use chinwag_crdt::{Change, ChangeKind, Hlc, Kind, RegisterStamp};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -22,7 +25,7 @@ const VALUE_OVERHEAD_BYTES: usize = 256;
 /// to be dropped, and storing and dropping them would take a sixth of that write's time.
 const CROWDED_RANK_MAX: u32 = 4_095;
 
-/// A value that was replaced or deleted. It is a row of the file.
+/// A value that was replaced or deleted. It was a whole row in version 1 of the file.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct PastValue {
     key: Key,
@@ -43,6 +46,12 @@ pub(crate) struct PastValue {
 impl PastValue {
     pub(super) fn bytes(&self) -> usize {
         VALUE_OVERHEAD_BYTES + self.key.as_str().len() + self.value.as_bytes().len()
+    }
+
+    /// The row for a value from a file of version 1.
+    pub(super) fn into_row(self) -> PastRow {
+        let successor = if self.is_transferred { Successor::Gap } else { Successor::Unrecorded };
+        PastRow::Value(self, successor)
     }
 
     /// A value from the future has expired too, because it was recorded with a wrong clock.
@@ -67,7 +76,7 @@ pub struct TimedWrite {
 #[derive(Debug, Default)]
 pub(super) struct PastValues {
     /// The values of each key, newest first.
-    keys: BTreeMap<Key, Vec<PastValue>>,
+    keys: BTreeMap<Key, Vec<(PastValue, Successor)>>,
     bytes: usize,
     /// The second of the last overwrite, and the number of keys that were overwritten in it.
     second: u64,
@@ -75,28 +84,35 @@ pub(super) struct PastValues {
 }
 
 impl PastValues {
-    /// Stores the values that `change` has replaced, and passes each to `on_stored`.
+    /// Stores the values that `change` has replaced, or a gap for them. Passes each new row to `on_row`.
     pub(super) fn record(
         &mut self,
         now: WallTime,
         change: &Change,
         is_transferred: bool,
-        mut on_stored: impl FnMut(&PastValue),
+        on_row: &mut dyn FnMut(&PastRow),
     ) {
         // An overwritten write only completes a deletion by another write, which is unknown.
         let deleter = change.dot.zip(change.hlc).filter(|_| change.overwritten.is_none());
         let Ending { new, is_deletion, is_concurrent } =
             Ending::of(change, is_transferred, deleter.is_some());
+        // Rules 1 and 3: a transfer has no stamp.
+        let mut successor = match change.stamp {
+            Some(stamp) if !has_unkept_value(change) => Successor::Register(stamp),
+            _ => Successor::Gap,
+        };
 
         // A job that repeats its write would otherwise displace the real changes.
         let mut replaced = change.replaced.iter().filter(|old| Some(&old.value) != new).peekable();
         while let Some(old) = replaced.next() {
             let earlier_keys = self.count_overwrite(&change.key, now);
             if earlier_keys > CROWDED_RANK_MAX && self.is_crowded() {
-                return;
+                successor = Successor::Gap;
+                break;
             }
 
-            let has_deletion = is_deletion && replaced.peek().is_none();
+            let is_last = replaced.peek().is_none();
+            let has_deletion = is_deletion && is_last;
             let deletion = has_deletion.then(|| match deleter {
                 Some((dot, hlc)) => Box::new((Some(dot.replica.node), hlc)),
                 None => Box::new((None, Hlc::new(now.unix_ms(), 0))),
@@ -113,8 +129,63 @@ impl PastValues {
                 deletion,
                 earlier_keys,
             };
-            on_stored(&value);
-            self.insert(value);
+            // Concurrent values have ended together, so there is no gap between them.
+            let together = Successor::Register(RegisterStamp::EMPTY);
+            self.add(PastRow::Value(value, if is_last { successor } else { together }), on_row);
+        }
+        self.set_successor(&change.key, successor, on_row);
+    }
+
+    /// Changes the successor of the newest value of `key`, if there is one. A gap never closes.
+    pub(super) fn set_successor(&mut self, key: &Key, new: Successor, on_row: &mut dyn FnMut(&PastRow)) {
+        if self.successor(key).is_some_and(|old| old != new && old != Successor::Gap) {
+            self.add(PastRow::Successor(key.clone(), new), on_row);
+        }
+    }
+
+    pub(super) fn successor(&self, key: &Key) -> Option<Successor> {
+        let (_, successor) = self.keys.get(key)?.first()?;
+        Some(*successor)
+    }
+
+    /// Compares each key's newest value with the register that a start has found (rule 4).
+    pub(super) fn check_registers(
+        &mut self,
+        stamp_of: impl Fn(&Key) -> RegisterStamp,
+        on_row: &mut dyn FnMut(&PastRow),
+    ) {
+        for key in Vec::from_iter(self.keys.keys().cloned()) {
+            let found = Successor::Register(stamp_of(&key));
+            let expected = self.successor(&key);
+            if expected == Some(Successor::Unrecorded) {
+                self.set_successor(&key, found, on_row);
+            } else if expected != Some(found) {
+                self.set_successor(&key, Successor::Gap, on_row);
+            }
+        }
+    }
+
+    pub(super) fn add(&mut self, row: PastRow, on_row: &mut dyn FnMut(&PastRow)) {
+        on_row(&row);
+        self.apply(row);
+    }
+
+    pub(super) fn apply(&mut self, row: PastRow) {
+        match row {
+            PastRow::Value(value, successor) => self.insert(value, successor),
+            PastRow::Successor(key, new) => {
+                if let Some((_, successor)) = self.keys.get_mut(&key).and_then(|values| values.first_mut()) {
+                    *successor = new;
+                }
+            }
+            PastRow::SkippedWrites => {
+                for (_, successor) in self.keys.values_mut().filter_map(|values| values.first_mut()) {
+                    if *successor == Successor::Register(RegisterStamp::EMPTY) {
+                        *successor = Successor::Gap;
+                    }
+                }
+            }
+            PastRow::Covered(_) => {}
         }
     }
 
@@ -126,7 +197,7 @@ impl PastValues {
             self.keys_in_second = 0;
         }
         match self.keys.get(key).and_then(|values| values.first()) {
-            Some(newest) if second_of(newest.replaced) == self.second => newest.earlier_keys,
+            Some((newest, _)) if second_of(newest.replaced) == self.second => newest.earlier_keys,
             _ => {
                 self.keys_in_second = self.keys_in_second.saturating_add(1);
                 self.keys_in_second - 1
@@ -140,14 +211,14 @@ impl PastValues {
     }
 
     /// Adds a value as the newest of its key.
-    pub(super) fn insert(&mut self, value: PastValue) {
+    fn insert(&mut self, value: PastValue, successor: Successor) {
         self.bytes += value.bytes();
         let values = self.keys.entry(value.key.clone()).or_default();
         if values.len() >= PAST_VALUES_MAX {
-            self.bytes -= values.pop().map_or(0, |oldest| oldest.bytes());
+            self.bytes -= values.pop().map_or(0, |(oldest, _)| oldest.bytes());
         }
         values.reserve_exact(1);
-        values.insert(0, value);
+        values.insert(0, (value, successor));
         if self.bytes > PAST_BYTES_MAX {
             self.make_room();
         }
@@ -156,7 +227,8 @@ impl PastValues {
     /// Frees a quarter of the room at once, so that a bulk write rarely pays for the sort.
     fn make_room(&mut self) {
         let values = self.keys.values().flat_map(|values| values.iter().enumerate());
-        let mut orders: Vec<_> = values.map(|(newer, value)| (value.order(newer), value.bytes())).collect();
+        let mut orders: Vec<_> =
+            values.map(|(newer, (value, _))| (value.order(newer), value.bytes())).collect();
         orders.sort_unstable();
         let mut kept_bytes = 0;
         let first_dropped = orders.into_iter().find(|(_, bytes)| {
@@ -174,8 +246,14 @@ impl PastValues {
         let mut dropped = 0;
         self.keys.retain(|_, values| {
             let mut newer = 0;
-            values.retain(|value| {
+            let mut is_newer_kept = true;
+            values.retain_mut(|(value, successor)| {
+                // Rule 2.
+                if !is_newer_kept {
+                    *successor = Successor::Gap;
+                }
                 let is_kept = is_kept(newer, value);
+                is_newer_kept = is_kept;
                 newer += 1;
                 if !is_kept {
                     self.bytes -= value.bytes();
@@ -198,8 +276,8 @@ impl PastValues {
         self.retain(|_, value| value.key != *key && !value.key.is_beneath(key))
     }
 
-    /// All values, in an order in which [`PastValues::insert`] restores them.
-    pub(super) fn all(&self) -> impl Iterator<Item = &PastValue> {
+    /// All values, in an order in which [`PastValues::apply`] restores them.
+    pub(super) fn all(&self) -> impl Iterator<Item = &(PastValue, Successor)> {
         self.keys.values().flat_map(|values| values.iter().rev())
     }
 
@@ -212,7 +290,12 @@ impl PastValues {
         name: impl Fn(&NodeId) -> String,
     ) -> Vec<TimedWrite> {
         let mut writes = Vec::new();
-        for old in self.keys.get(key).into_iter().flatten().filter(|old| !old.has_expired(now)) {
+        let mut has_gap = false;
+        for (old, successor) in self.keys.get(key).into_iter().flatten() {
+            has_gap |= *successor == Successor::Gap || old.has_expired(now);
+            if old.has_expired(now) {
+                continue;
+            }
             let mut push = |what, writer: Option<NodeId>, at: Hlc, concurrent| {
                 let write = PastWrite {
                     back: None,
@@ -222,6 +305,7 @@ impl PastValues {
                     current: false,
                     concurrent,
                     transferred: old.is_transferred,
+                    gap_after: std::mem::take(&mut has_gap),
                 };
                 writes.push(TimedWrite { hlc: at, writer, write });
             };
@@ -240,9 +324,33 @@ impl PastValues {
         self.keys.range::<Key, _>((start, Bound::Unbounded)).map(|(key, _)| key)
     }
 
+    /// When the oldest value that is still shown has ended.
+    pub(super) fn oldest(&self, now: WallTime) -> Option<WallTime> {
+        self.all().filter(|(value, _)| !value.has_expired(now)).map(|(value, _)| value.replaced).min()
+    }
+
     /// Whether values may have been dropped to make room.
     pub(super) fn is_crowded(&self) -> bool {
         self.bytes > PAST_BYTES_MAX / 2
+    }
+}
+
+/// Whether `change` has added or removed a value of a register, or has brought one that was overwritten.
+pub(super) fn is_of_register(change: &Change) -> bool {
+    change.stamp.is_some()
+        || !change.replaced.is_empty()
+        || matches!(change.what, ChangeKind::Set { .. } | ChangeKind::Deleted { kind: Kind::Register, .. })
+}
+
+/// Whether `change` has ended a value that [`Change::replaced`] lacks: one with a lease, or its own.
+fn has_unkept_value(change: &Change) -> bool {
+    let is_kept = |value: &Value| change.replaced.iter().any(|old| old.value == *value);
+    match &change.what {
+        ChangeKind::Set { .. } if change.overwritten.is_some() => true,
+        // The renewal of a lease repeats its value.
+        ChangeKind::Set { value, was, .. } => was.iter().any(|old| old != value && !is_kept(old)),
+        ChangeKind::Deleted { kind: Kind::Register, was, .. } => !was.iter().all(is_kept),
+        _ => change.replaced.is_empty(),
     }
 }
 
