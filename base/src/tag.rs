@@ -14,6 +14,9 @@ pub const METERED: &str = "_metered";
 pub const DISK: &str = "_disk";
 /// The tag of a member whose disk refuses a change of its services, so that their published status is old.
 pub const UNPUBLISHED: &str = "_unpublished";
+/// The tag with the time of a member's join, in Unix milliseconds, or 0 for a founder. The member hides no
+/// version of a file that was removed since then.
+pub const JOINED: &str = "_joined";
 
 /// A member's tags: names and values.
 pub type Tags = BTreeMap<String, String>;

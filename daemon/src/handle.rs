@@ -11,6 +11,7 @@ use crate::events::{EventSink, LogEvent, node_span};
 use crate::http::{self, TcpServer};
 use crate::ops;
 use crate::ops::overlay::join::StartupJoin;
+use crate::ops::overlay::leave::{OnSoleVersions, hand_over_and_leave};
 use crate::tasks::{self, JoinProgress, unattended};
 use chinwag_api::runtime::{Claim, Runtime};
 use chinwag_api::{Counts, Failure, Kind};
@@ -239,15 +240,22 @@ impl Handle {
     /// Leaves the overlay if `--leave-on-terminate` is set. A failure is logged.
     /// The node stays a member if its handoff has failed.
     pub(crate) async fn leave_on_terminate(&self) {
+        let is_wanted = self.state.config().leave_on_terminate;
+        if !is_wanted || !self.state.engine().await.is_ok_and(|engine| engine.credentials().is_some()) {
+            return;
+        }
         // The last member stays, because a signal must not set aside the only copy of the data.
-        if self.state.config().leave_on_terminate
-            && let Ok(engine) = self.state.engine().await
-            && engine.credentials().is_some()
-            && let Err(why) =
-                ops::overlay::leave::hand_over_and_leave(&self.state, false, Some(TERM_HANDOFF_TIMEOUT)).await
-        {
-            let why = format!("{}: {}", why.message, why.because.join("; "));
-            self.state.events().emit(LogEvent::LeaveFailed { why });
+        let left = hand_over_and_leave(&self.state, false, OnSoleVersions::Keep, Some(TERM_HANDOFF_TIMEOUT));
+        match left.await {
+            Ok(left) if left.sole_versions.is_empty() => {}
+            Ok(left) => {
+                let versions = left.sole_versions.len() as u64;
+                self.state.events().emit(LogEvent::LeaveKept { versions, archive: left.archive });
+            }
+            Err(why) => {
+                let why = format!("{}: {}", why.message, why.because.join("; "));
+                self.state.events().emit(LogEvent::LeaveFailed { why });
+            }
         }
     }
 

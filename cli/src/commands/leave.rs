@@ -2,9 +2,11 @@ use super::autostart;
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::text;
+use crate::render::time::day_and_time;
 use crate::{daemon, process, progress};
 use chinwag_api::{
-    BlobHash, Client, Exit, Failure, Kind, LeaveReply, LeaveRequest, PendingHandoff, Status, StopReply, human,
+    BlobHash, Client, Exit, Failure, Kind, LeaveReply, LeaveRequest, PendingHandoff, SoleVersion, Status,
+    StopReply, human,
 };
 use chinwag_base::Role;
 use chinwag_base::key::printable;
@@ -27,6 +29,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 ///
 /// If the overlay's root key is on this disk, take it out first: `chinwag config root-code`.
 ///
+/// A member can't restore a version of a file that was removed or replaced before it joined. While only this
+/// machine can restore such a version, the command names it and refuses.
+///
 /// Members that this machine invited stay in the overlay. Joining again needs a new invite.
 /// To go offline and stay a member, use `chinwag down`.
 #[derive(Debug, clap::Args)]
@@ -37,6 +42,9 @@ pub(crate) struct LeaveArgs {
     /// Leave even if the handoff fails, no other member is online, or the root key is here; keeps the data
     #[arg(long)]
     force: bool,
+    /// Give up the removed and replaced versions of files that no remaining member can restore
+    #[arg(long)]
+    discard_versions: bool,
     /// Don't ask for confirmation on a terminal
     #[arg(short, long)]
     yes: bool,
@@ -51,13 +59,17 @@ impl LeaveArgs {
         if handoff.has_root_key && !handoff.is_only_member && !self.force {
             return Err(daemon::root_key_refusal().into());
         }
+        if !handoff.sole_versions.is_empty() && !self.force && !self.discard_versions {
+            return Err(SoleVersion::refusal(&handoff.sole_versions).into());
+        }
         if !self.confirm(context, &status, &handoff)? {
             return Ok(Exit::No);
         }
 
         let bar = progress::spinner_with_message(context);
+        let request = LeaveRequest { force: self.force, discard_versions: self.discard_versions };
         let reply = tokio::select! {
-            reply = client.leave(LeaveRequest { force: self.force }) => reply?,
+            reply = client.leave(request) => reply?,
             never = show_progress(&client, &bar) => match never {},
         };
         bar.finish_and_clear();
@@ -100,6 +112,12 @@ impl LeaveArgs {
                 &format!("! This is the last admin. After it has left, only the root code can make another member an admin.\n  \
                  On that member: chinwag evict {id} --root"),
             )?;
+        }
+        if let Some(joined) = handoff.sole_history_before_unix_ms.filter(|_| !self.force) {
+            context.out.message(&format!(
+                "! The remaining members joined {} or later. Only this machine has history and snapshots from before.",
+                day_and_time(joined)
+            ))?;
         }
         if self.yes || !context.is_interactive() {
             return Ok(true);
@@ -184,6 +202,11 @@ fn report(context: &mut Context, reply: &LeaveReply, was_only_member: bool) -> s
     }
     if !reply.confirmed && !was_only_member {
         context.out.note(&format!("! No other member knows of the leave. An admin has to evict {name}."))?;
+    }
+
+    if !reply.sole_versions.is_empty() && !was_only_member {
+        let versions = SoleVersion::lines(&reply.sole_versions).join("\n  ");
+        context.out.note(&format!("! No remaining member can restore these versions:\n  {versions}"))?;
     }
 
     if reply.erased {

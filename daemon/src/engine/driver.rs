@@ -247,6 +247,9 @@ impl Driver {
         self.connections.update_routing(self.node.membership());
         self.update_catalog();
         self.hidden_files.on_turn(&self.node);
+        if let Some(tags) = self.hidden_files.corrected_tags(&self.node) {
+            self.handle(now, Membership::Tags(tags));
+        }
         if self.node.is_recovered() {
             self.past.record_clock(self.node.gossip().replica());
         }
@@ -649,7 +652,10 @@ impl Driver {
 
     fn reply(&mut self, request: RequestId, reply: Reply) {
         // A successful leave counts even if its client has disconnected, because it has taken effect.
-        self.exit.has_left |= matches!(reply, Reply::Left(Ok(_)));
+        if matches!(reply, Reply::Left(Ok(_))) {
+            self.exit.has_left = true;
+            lock(&self.gauges).sole_versions_at_leave = self.hidden_files.sole_versions(&self.node);
+        }
         if let Some(client) = self.clients.remove(&request) {
             let _ = client.send(reply);
         }

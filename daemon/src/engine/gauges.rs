@@ -12,6 +12,8 @@ pub(crate) struct Gauges {
     pub(crate) rounds: u64,
     pub(crate) in_bytes: u64,
     pub(crate) out_bytes: u64,
+    /// Once this node has left: the removed versions of files that no remaining member can restore.
+    pub(crate) sole_versions_at_leave: Vec<chinwag_node::files::FileVersion>,
     /// The error of the last write to the replicated state's store, until one succeeds.
     pub(crate) storage_fault: Option<DiskError>,
     /// The time and error of the last state transfer that was refused because the replaced values couldn't be

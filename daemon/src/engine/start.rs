@@ -226,7 +226,11 @@ impl<'a> Startup<'a> {
             generation,
             addresses: Vec::new(),
             host: self.config.host().cloned(),
-            tags: self.config.tags.clone(),
+            tags: super::hidden_files::first_tags(
+                &self.config.tags,
+                self.state.data_dir(),
+                self.credentials.as_ref(),
+            ),
         }
     }
 

@@ -144,8 +144,8 @@ pub(super) async fn list_members(daemon: Daemon, Query(query): Query<MembersQuer
 }
 
 async fn leave(daemon: Daemon, body: Body) -> ApiResult {
-    let LeaveRequest { force } = parse(&body)?;
-    json(leave::leave(&daemon, force, None).await)
+    let request: LeaveRequest = parse(&body)?;
+    json(leave::leave(&daemon, request).await)
 }
 
 async fn list_services(daemon: Daemon) -> ApiResult {

@@ -8,6 +8,7 @@ use super::{
 use crate::engine::{State, StopMode};
 use crate::handle::Handle;
 use crate::ops;
+use crate::ops::overlay::leave::{OnSoleVersions, leave_unattended};
 use chinwag_api::{
     CellsQuery, ConnectRequest, ConvergenceQuery, JoinRequest, KeysQuery, MembersQuery, WriteOp,
 };
@@ -63,8 +64,23 @@ impl Node {
     ///
     /// # Errors
     /// If the handoff fails or doesn't finish within `timeout`. The node is stopped then, and still a member.
+    /// The same happens, with [`ErrorKind::Refused`], while no remaining member could restore a removed or
+    /// replaced version of a file; see [`leave_discarding_versions`](Self::leave_discarding_versions).
     pub async fn leave(self, timeout: Duration) -> Result<()> {
-        let left = ops::overlay::leave::leave_unattended(self.state(), timeout).await.map(drop);
+        self.leave_with(OnSoleVersions::Refuse, timeout).await
+    }
+
+    /// Like [`leave`](Self::leave), and gives up the removed or replaced versions of files that only this
+    /// node can restore, because the remaining members have joined later.
+    ///
+    /// # Errors
+    /// If the handoff fails or doesn't finish within `timeout`. The node is stopped then, and still a member.
+    pub async fn leave_discarding_versions(self, timeout: Duration) -> Result<()> {
+        self.leave_with(OnSoleVersions::Discard, timeout).await
+    }
+
+    async fn leave_with(self, on_sole: OnSoleVersions, timeout: Duration) -> Result<()> {
+        let left = leave_unattended(self.state(), on_sole, timeout).await.map(drop);
         left.and(self.shut_down().await)
     }
 

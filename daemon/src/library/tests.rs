@@ -470,3 +470,21 @@ async fn a_stop_during_a_wait_is_no_refusal_for_the_library_or_over_http() {
     }
     ada.stop().await;
 }
+
+#[tokio::test]
+async fn a_leave_gives_up_a_removed_file_only_when_asked_to() {
+    let dir = tempfile::tempdir().unwrap();
+    let ada = start(&dir, "ada", None).await;
+    ada.files().put("thesis", &b"the good version"[..]).await.unwrap();
+    ada.files().remove("thesis").await.unwrap();
+    let dan = start(&dir, "dan", Some(ada.invite().await.unwrap())).await;
+    wait_until(async || ada.members().await.unwrap().len() == 2).await;
+    let refused = ada.leave(MINUTE).await.unwrap_err();
+    assert_eq!(refused.kind, ErrorKind::Refused);
+    assert!(refused.because.iter().any(|line| line.starts_with("thesis")), "{refused:?}");
+
+    let ada = start(&dir, "ada", None).await;
+    wait_until(async || ada.members().await.unwrap().iter().all(|member| member.state.is_online())).await;
+    ada.leave_discarding_versions(MINUTE).await.unwrap();
+    dan.stop().await;
+}

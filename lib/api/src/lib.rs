@@ -171,7 +171,7 @@ pub use kad::{
     DhtBucket, DhtBucketMember, DhtBuckets, DhtLookup, DhtLookupStep, DhtPosition, DhtPositions, LookupCause,
 };
 pub use lab::LabCut;
-pub use leave::{LeaveReply, LeaveRequest, PendingHandoff};
+pub use leave::{LeaveReply, LeaveRequest, PendingHandoff, SoleVersion};
 pub use log::{LogPage, LogQuery};
 pub use loss::{AcceptLossQuery, LossAccepted, SavedFile};
 pub use member::{FormerMember, Member, MemberState, Members, MembersQuery, RemovalReason, Via};

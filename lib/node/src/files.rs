@@ -30,6 +30,7 @@ mod abandoned;
 mod join;
 mod manifests;
 mod review;
+mod sole_versions;
 mod upload;
 mod version;
 
@@ -38,6 +39,7 @@ pub use join::{FirstSync, HiddenVersions};
 pub(crate) use manifests::Manifests;
 pub use manifests::{Children, ManifestDecoder};
 pub(crate) use review::PinReview;
+pub use sole_versions::{RemainingMembers, joined_in};
 pub use upload::Upload;
 pub use version::{FileVersion, FileWrite};
 

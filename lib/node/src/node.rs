@@ -350,6 +350,11 @@ impl Node {
         &self.gossip
     }
 
+    /// Whether a leave has begun, and has not been given up.
+    pub fn is_leaving(&self) -> bool {
+        self.leave.is_some()
+    }
+
     pub fn dht(&self) -> &Dht {
         &self.dht
     }
@@ -424,7 +429,11 @@ impl Node {
     }
 
     /// Announces `tags` with the state of the disk, which explains to peers why this node has no room.
+    /// The time of the join stays, unless `tags` has another.
     fn set_tags(&mut self, now: Moment, mut tags: Tags) {
+        if let Some(joined) = self.membership.record().statement().tags.get(tag::JOINED) {
+            tags.entry(tag::JOINED.to_owned()).or_insert_with(|| joined.clone());
+        }
         tags.remove(tag::DISK);
         if let Some(state) = self.dht.store().blob_disk().tag() {
             tags.insert(tag::DISK.to_owned(), state.to_owned());

@@ -25,7 +25,7 @@ use crate::view::rumour::{self, RecordDecision};
 use crate::view::stored::StoredMember;
 use crate::view::version::{State, Version};
 use crate::view::{View, claims, deadlines, roles};
-use chinwag_base::{MemberState, NodeId};
+use chinwag_base::{MemberState, NodeId, Tags, tag};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -208,6 +208,13 @@ fn close_ended_connection(cx: &mut Context, view: &View, newer: &Record) {
     }
 }
 
+/// Each member has the time of its join as a tag, which is no news.
+fn reported_tags(record: &Record) -> Tags {
+    let mut tags = record.statement().tags.clone();
+    tags.remove(tag::JOINED);
+    tags
+}
+
 /// What the newer record of an online member changes, apart from the member's state.
 struct RecordChanges {
     has_moved: bool,
@@ -218,7 +225,8 @@ struct RecordChanges {
 impl RecordChanges {
     /// Compares a record with the view, which must not contain it yet.
     fn of(view: &View, record: &Record) -> Self {
-        let Statement { addresses, tags, .. } = record.statement();
+        let addresses = &record.statement().addresses;
+        let tags = reported_tags(record);
         let Some(known) = view.get(&record.id()) else {
             return RecordChanges {
                 has_moved: false,
@@ -228,19 +236,19 @@ impl RecordChanges {
         };
         RecordChanges {
             has_moved: has_new_public_address(known.addresses(), addresses),
-            has_new_tags: known.record().statement().tags != *tags,
+            has_new_tags: reported_tags(known.record()) != tags,
             had_name_conflict: view.name_conflict(&record.id()).is_some(),
         }
     }
 
     fn report(self, cx: &mut Context, view: &View, record: &Record) {
         let id = record.id();
-        let Statement { name, tags, .. } = record.statement();
+        let Statement { name, .. } = record.statement();
         if self.has_moved {
             cx.effect(Effect::AddressChanged(id));
         }
         if self.has_new_tags {
-            cx.event(Event::Tagged { id, name: name.clone(), tags: tags.clone() });
+            cx.event(Event::Tagged { id, name: name.clone(), tags: reported_tags(record) });
         }
         if !self.had_name_conflict
             && let Some(second) = view.name_conflict(&id)

@@ -2,7 +2,9 @@
 
 use chinwag_api::{Kind, LeaveRequest};
 use chinwag_harness::settings::has_programs;
-use chinwag_harness::{CmdOutput, Daemon, LOOPBACK, TestEnv, register, run_to_exit, wait_converged};
+use chinwag_harness::{
+    CmdOutput, Daemon, LOOPBACK, TestEnv, ensure, eventually, register, run_to_exit, wait_converged,
+};
 use std::fs;
 use std::path::PathBuf;
 
@@ -156,4 +158,120 @@ async fn leave_asks_on_a_terminal_unless_it_has_yes() {
     assert_eq!(answer("y", "-n bob leave").await.code, 0);
     assert_eq!(answer("n", "-n cleo leave --yes").await.code, 0);
     assert!(archived_names(&bob).is_empty() && archived_names(&cleo).is_empty());
+}
+
+/// ada, who has overwritten `thesis` and has no root key, and dan, who has joined after that.
+async fn old_and_new_laptop(env: &TestEnv, flags: &[&str]) -> [Daemon; 2] {
+    let [ada] = env.overlay_with(["ada"], &[&["--listen", LOOPBACK], flags].concat()).await;
+    put(env, "ada", "thesis", "the good version").await;
+    put(env, "ada", "thesis", "oops").await;
+    let dan = join(env, "dan", &ada).await;
+    [ada, dan]
+}
+
+async fn put(env: &TestEnv, member: &str, name: &str, content: &str) {
+    fs::write(env.path().join(name), content).unwrap();
+    env.run_all(member, &[&format!("file put {name}")]).await;
+}
+
+async fn join(env: &TestEnv, name: &str, inviter: &Daemon) -> Daemon {
+    let joiner = env.start_with(name, &["--listen", LOOPBACK], &["--join", &inviter.invite().await]).await;
+    wait_converged(&[inviter, &joiner]).await;
+    joiner
+}
+
+#[tokio::test]
+async fn a_leave_refuses_to_lose_a_replaced_version_until_it_is_given_up() {
+    let env = TestEnv::new();
+    let [mut ada, _dan] = old_and_new_laptop(&env, &[]).await;
+    // dan can restore this one.
+    put(&env, "ada", "later", "removed after the join").await;
+    env.run_all("ada", &["file rm later"]).await;
+
+    let refused = env.run("-n ada leave --yes").await.exits(4).assert_stderr("leave --discard-versions");
+    refused.assert_stderr("1 removed or replaced version").assert_stderr("thesis");
+    assert_eq!(ada.client.leave(LeaveRequest::default()).await.unwrap_err().kind, Kind::Refused);
+    let [version] = ada.client.pending_handoff().await.unwrap().sole_versions.try_into().unwrap();
+    env.assert_gets("ada", &version.hash.to_string(), b"the good version").await;
+
+    let left = env.run("-n ada leave --discard-versions").await.exits(0);
+    left.assert_stderr("thesis").assert_stderr("its copy of the data are erased");
+    ada.wait_exit().await;
+    assert!(archived_names(&ada).is_empty());
+    env.run_all("dan", &["file restore later"]).await;
+}
+
+#[tokio::test]
+async fn a_version_that_is_restored_before_the_leave_needs_no_flag() {
+    let env = TestEnv::new();
+    let [_ada, _dan] = old_and_new_laptop(&env, &[]).await;
+    env.run_all("ada", &["file restore thesis", "leave"]).await;
+    env.assert_gets("dan", "thesis", b"the good version").await;
+    env.run_all("dan", &["file restore thesis"]).await;
+    env.assert_gets("dan", "thesis", b"oops").await;
+}
+
+#[tokio::test]
+async fn an_older_member_that_is_asleep_can_still_restore_a_version() {
+    let env = TestEnv::new();
+    let [ada, mut bob] = env.overlay(["ada", "bob"]).await;
+    // A change of the tags must not remove the time of the join.
+    env.run_all("bob", &["config set tags.room attic"]).await;
+    put(&env, "ada", "thesis", "the good version").await;
+    env.run_all("ada", &["set k a", "set k b", "file rm thesis", "wait"]).await;
+    bob.shut_down().await;
+    let _dan = env.start_with("dan", &["--listen", LOOPBACK], &["--join", &ada.invite().await]).await;
+    env.run_all("dan", &["wait --online"]).await;
+
+    let handoff = ada.client.pending_handoff().await.unwrap();
+    assert_eq!((handoff.sole_versions, handoff.sole_history_before_unix_ms), (Vec::new(), None));
+    bob.restart().await;
+    env.run_all("ada", &["wait", "leave"]).await;
+    env.run_all("bob", &["file restore thesis"]).await;
+    assert!(ada.events("member.tagged").iter().all(|event| event.field("tags") == "room=attic"));
+}
+
+#[tokio::test]
+async fn a_newcomer_whose_clock_was_behind_promises_no_version_that_it_hides() {
+    let env = TestEnv::new();
+    let [ada, mut dan] = old_and_new_laptop(&env, &[]).await;
+    let first_sync = dan.data.join("first-sync");
+    eventually("dan has its record", async || ensure(first_sync.exists(), String::new)).await;
+    dan.shut_down().await;
+    fs::write(dan.data.join("joined"), "1000").unwrap();
+    dan.restart().await;
+    env.run_all("dan", &["wait"]).await;
+    env.run("-n dan file restore thesis").await.exits(1);
+    // The record of dan's new process comes with this tag at the latest.
+    env.run_all("dan", &["config set tags.room attic"]).await;
+    env.wait_for_output("-n ada members --json", "attic").await;
+    assert_eq!(ada.client.pending_handoff().await.unwrap().sole_versions.len(), 1);
+}
+
+#[tokio::test]
+async fn a_leave_on_term_keeps_its_copy_for_a_version_that_no_other_member_can_restore() {
+    let env = TestEnv::new();
+    let [mut ada, _dan] = old_and_new_laptop(&env, &["--leave-on-terminate"]).await;
+    let [version] = ada.client.pending_handoff().await.unwrap().sole_versions.try_into().unwrap();
+    assert!(ada.shut_down().await.success());
+    assert_eq!(ada.events("leave.kept")[0].fields["versions"], 1);
+
+    fs::rename(archive_of(&ada), env.data_dir("kept")).unwrap();
+    let _kept = env.start("kept").await;
+    env.wait_for_output("-n kept file ls --removed", "thesis").await;
+    env.assert_gets("kept", &version.hash.to_string(), b"the good version").await;
+}
+
+#[tokio::test]
+async fn a_leave_says_that_no_remaining_member_has_its_history_or_snapshots() {
+    for lines in [["set k a", "set k b"], ["set k a", "data snapshots --take"]] {
+        let env = TestEnv::new();
+        let [ada] = env.overlay(["ada"]).await;
+        env.run_all("ada", &lines).await;
+        let _dan = join(&env, "dan", &ada).await;
+        env.run("-n ada leave --yes")
+            .await
+            .exits(0)
+            .assert_stderr("Only this machine has history and snapshots");
+    }
 }

@@ -3,6 +3,7 @@
 use super::*;
 use crate::engine::services::OmittedChecks;
 use crate::ops::keys::write::commit;
+use crate::ops::overlay::leave::{OnSoleVersions, hand_over_and_leave};
 use crate::ops::services;
 use crate::ops::services::catalog;
 use chinwag_api::{CheckDefinition, HealthStatus, Probe, Registration};
@@ -165,7 +166,7 @@ async fn a_refused_leave_publishes_the_services_again() {
     wait_for_catalog(&bob, "ada/web passing").await;
     // A stopped member can't take over.
     bob.stop().await;
-    let refused = crate::ops::overlay::leave::hand_over_and_leave(ada.state(), false, Some(MINUTE)).await;
+    let refused = hand_over_and_leave(ada.state(), false, OnSoleVersions::Refuse, Some(MINUTE)).await;
     assert_eq!(refused.unwrap_err().kind, ErrorKind::Refused);
     wait_for_catalog(&ada, "ada/web passing").await;
     ada.stop().await;

@@ -1,20 +1,34 @@
 //! Leaves an overlay permanently, after handing over the data that only this node has.
 //!
-//! The shutdown that follows erases the data, unless the leave was forced.
+//! The shutdown that follows erases the data, unless the leave was forced, or that would lose removed versions
+//! of files that no remaining member can restore.
 
 use crate::data_dir::{has_root_key, root_key_refusal};
 use crate::engine::{Engine, State};
+use crate::ops::data::snapshots;
 use crate::ops::dht::room::{rooms_of, with_reasons};
 use chinwag_api::english::count;
-use chinwag_api::{Failure, Kind, LeaveReply, PendingHandoff, Room};
-use chinwag_base::{OverlayName, Removal, Role};
+use chinwag_api::{Failure, Kind, LeaveReply, LeaveRequest, PendingHandoff, Room, SoleVersion};
+use chinwag_base::{OverlayName, Removal, Role, WallTime};
 use chinwag_dht::Refusal;
+use chinwag_node::files::{FileVersion, RemainingMembers};
 use chinwag_node::{Input, LeaveError, Left, Node, Reply, SoleCopies};
 use chinwag_os::clock;
+use chinwag_os::task::spawn_blocking;
 use chinwag_store::Disposal;
 use std::time::Duration;
 
 const FORCE_HINT: &str = "to leave without a handoff: chinwag leave --force";
+
+/// What a leave does about removed versions of files that no remaining member can restore.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OnSoleVersions {
+    /// Stays a member. Those that show only during the handoff are kept.
+    Refuse,
+    /// Leaves, and keeps this machine's copy of the data.
+    Keep,
+    Discard,
+}
 
 /// Leaves at a client's request. The only member needs no `force`, because no member could take its data, or
 /// would go on counting it.
@@ -22,33 +36,36 @@ const FORCE_HINT: &str = "to leave without a handoff: chinwag leave --force";
 /// # Errors
 /// As [`hand_over_and_leave`]. Without `force` also while the root key is on the disk, because the machine
 /// may be given away, and that key may be the only copy.
-pub(crate) async fn leave(
-    state: &State,
-    force: bool,
-    timeout: Option<Duration>,
-) -> Result<LeaveReply, Failure> {
+pub(crate) async fn leave(state: &State, request: LeaveRequest) -> Result<LeaveReply, Failure> {
     let handoff = pending_handoff(state).await?;
-    let force = force || handoff.is_only_member;
+    let force = request.force || handoff.is_only_member;
     if handoff.has_root_key && !force {
         return Err(root_key_refusal());
     }
-    hand_over_and_leave(state, force, timeout).await
+    let on_sole = if request.discard_versions { OnSoleVersions::Discard } else { OnSoleVersions::Refuse };
+    hand_over_and_leave(state, force, on_sole, None).await
 }
 
 /// Like [`leave`] without `force`, for a program that can't write down a root code. The root key is archived.
-pub(crate) async fn leave_unattended(state: &State, timeout: Duration) -> Result<LeaveReply, Failure> {
+pub(crate) async fn leave_unattended(
+    state: &State,
+    on_sole: OnSoleVersions,
+    timeout: Duration,
+) -> Result<LeaveReply, Failure> {
     let is_only_member = pending_handoff(state).await?.is_only_member;
-    hand_over_and_leave(state, is_only_member, Some(timeout)).await
+    hand_over_and_leave(state, is_only_member, on_sole, Some(timeout)).await
 }
 
 /// Hands over the data that only this node has, and leaves the overlay, within `timeout` if given.
 /// On success the driver stops.
 ///
 /// # Errors
-/// If the daemon has no overlay, or the handoff fails without `force`. The daemon then keeps running.
+/// If the daemon has no overlay, or without `force` if the handoff fails or `on_sole` refuses. The daemon
+/// then keeps running.
 pub(crate) async fn hand_over_and_leave(
     state: &State,
     force: bool,
+    on_sole: OnSoleVersions,
     timeout: Option<Duration>,
 ) -> Result<LeaveReply, Failure> {
     let engine = state.engine().await?;
@@ -63,6 +80,12 @@ pub(crate) async fn hand_over_and_leave(
     if !force && engine.check_member().is_ok() {
         crate::ops::files::check_blob_disk(&engine).await.map_err(|failure| failure.hint(FORCE_HINT))?;
         crate::ops::files::adopt(state).await.map_err(|failure| failure.hint(FORCE_HINT))?;
+        if on_sole == OnSoleVersions::Refuse {
+            let versions = pending_handoff(state).await?.sole_versions;
+            if !versions.is_empty() {
+                return Err(SoleVersion::refusal(&versions));
+            }
+        }
     }
 
     // Without a peer the deletions would reach no member, and only count as lost writes.
@@ -73,7 +96,6 @@ pub(crate) async fn hand_over_and_leave(
     // if a crash has interrupted a forced leave, or if it runs on a backup.
     let stored = || state.data_dir().members(credentials.overlay()).ok().flatten();
     let has_handoff = engine.check_member().is_ok() || stored().is_some_and(|it| it.own_leave.is_some());
-    let wanted = if has_handoff && !force { Disposal::Erase } else { Disposal::Keep };
 
     // The driver stops as soon as it has replied. The shutdown waits for this lock, and keeps the data if
     // this future is dropped before it has seen the reply.
@@ -90,6 +112,10 @@ pub(crate) async fn hand_over_and_leave(
         (Err(excluded), Err(LeaveError::NoSuccessor(_))) => return Err(excluded.hint(FORCE_HINT)),
         (_, Err(error)) => return Err(leave_failure(state, &engine, error, &credentials.name).await),
     };
+    // Only the handoff shows which other members are leaving too.
+    let sole_versions = describe(engine.gauges().sole_versions_at_leave);
+    let is_loss_accepted = sole_versions.is_empty() || on_sole == OnSoleVersions::Discard;
+    let wanted = if has_handoff && !force && is_loss_accepted { Disposal::Erase } else { Disposal::Keep };
     let disposal = *disposal.get_or_insert(wanted);
 
     Ok(LeaveReply {
@@ -101,12 +127,15 @@ pub(crate) async fn hand_over_and_leave(
         archive: state.data_dir().archive_path(engine.id()),
         erased: disposal == Disposal::Erase,
         kept: state.data_dir().irreplaceable_files(),
+        sole_versions,
     })
 }
 
-/// Counts the writes and records that a leave would have to hand over.
+/// Counts the writes and records that a leave would have to hand over, and finds what it can't hand over.
 pub(crate) async fn pending_handoff(state: &State) -> Result<PendingHandoff, Failure> {
     let has_root_key = has_root_key(state.data_dir());
+    let engine = state.engine().await?;
+    let hidden = engine.hidden_files();
     let count = move |node: &Node, _: &_, now| {
         let membership = node.membership();
         let admins: Vec<_> =
@@ -117,9 +146,42 @@ pub(crate) async fn pending_handoff(state: &State) -> Result<PendingHandoff, Fai
         let is_only_member = membership.knows_all_members()
             && membership.eviction().is_none_or(Removal::is_leave)
             && membership.records().all(|record| record.id() == membership.me());
-        PendingHandoff { writes, records, is_last_admin, is_only_member, has_root_key }
+        // A client polls this during the handoff, which a scan of all files would delay. An evicted member
+        // keeps its data.
+        let is_relevant = !is_only_member && !node.is_leaving() && membership.eviction().is_none();
+        let sole_versions = if is_relevant { describe(hidden.sole_versions(node)) } else { Vec::new() };
+        let first_join = RemainingMembers::of(node).first_join().filter(|_| is_relevant);
+        let handoff = PendingHandoff {
+            writes,
+            records,
+            is_last_admin,
+            is_only_member,
+            has_root_key,
+            sole_versions,
+            sole_history_before_unix_ms: None,
+        };
+        (handoff, first_join)
     };
-    Ok(state.engine().await?.query(count).await?)
+    let (mut handoff, first_join) = engine.query(count).await?;
+    if let Some(joined) = first_join
+        && oldest_history(state, &engine).await.is_some_and(|oldest| oldest < joined)
+    {
+        handoff.sole_history_before_unix_ms = Some(joined.unix_ms());
+    }
+    Ok(handoff)
+}
+
+/// The time of this member's oldest earlier value or snapshot.
+async fn oldest_history(state: &State, engine: &Engine) -> Option<WallTime> {
+    let data = state.data_dir().path().to_owned();
+    let listed = spawn_blocking(move || snapshots::list(&data).unwrap_or_default()).await.unwrap_or_default();
+    listed.iter().map(|snapshot| snapshot.at).chain(engine.past().oldest(clock::wall())).min()
+}
+
+fn describe(versions: Vec<FileVersion>) -> Vec<SoleVersion> {
+    let describe =
+        |file: FileVersion| SoleVersion { name: file.name.into(), hash: file.hash, bytes: file.size };
+    versions.into_iter().map(describe).collect()
 }
 
 async fn leave_failure(state: &State, engine: &Engine, error: LeaveError, overlay: &OverlayName) -> Failure {

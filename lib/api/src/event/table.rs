@@ -157,6 +157,9 @@ events! {
     /// With `--leave-on-terminate`, the handoff failed and the daemon stays a member, or the leave is
     /// unconfirmed.
     LeaveFailed = "leave.failed", Membership, Warn, Redacted { private why: String };
+    /// With `--leave-on-terminate`, the daemon has left and keeps its data in `archive`, because no remaining
+    /// member can restore these removed `versions` of files.
+    LeaveKept = "leave.kept", Membership, Warn, Redacted { private versions: u64, private archive: PathBuf };
     /// The file `members` is gone; another member sends the list again.
     MembersMissing = "members.missing", Membership, Warn, Redacted {
         private path: PathBuf,

@@ -47,6 +47,7 @@ impl FirstSync {
             if write.is_removal && is_older {
                 hidden.pins.insert(write.file.pin);
                 hidden.hashes.insert(write.file.hash);
+                hidden.last_removal = hidden.last_removal.max(Some(write.hlc.wall()));
             } else {
                 hidden.other_pins.insert(write.file.pin);
                 hidden.other_hashes.insert(write.file.hash);
@@ -63,9 +64,15 @@ pub struct HiddenVersions {
     hashes: BTreeSet<BlobHash>,
     other_pins: BTreeSet<Dot>,
     other_hashes: BTreeSet<BlobHash>,
+    last_removal: Option<WallTime>,
 }
 
 impl HiddenVersions {
+    /// The latest removal of a hidden version, by its writer's clock.
+    pub fn last_removal(&self) -> Option<WallTime> {
+        self.last_removal
+    }
+
     pub fn has_version(&self, pin: Dot) -> bool {
         self.pins.contains(&pin)
     }
