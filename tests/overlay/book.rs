@@ -293,8 +293,8 @@ fn book_lists_all_routes_files_and_errors() {
         assert!(text.contains(&path), "docs/src/reference/http.md lacks {path}");
     }
 
-    let data_dir = read("lib/store/src/data_dir.rs");
-    missing("files", all(&data_dir, r"//! \| `([\w.]+)` \|"), "docs/src/reference/formats.md", 7);
+    let layout = read("lib/store/src/layout.rs");
+    missing("files", all(&layout, r#"\w+: +"([\w.-]+)", +S::"#), "docs/src/reference/formats.md", 30);
 
     // Each error kind must have a table row with its exit code and its HTTP status.
     for (kind, exit, status) in chinwag_api::Kind::TABLE {

@@ -38,6 +38,11 @@ fn header_of(format: u64) -> Vec<u8> {
 /// The formats that have this layout. `doctor` reads the file before a start has converted it.
 const FORMATS: RangeInclusive<u64> = FIRST_FORMAT..=FORMAT;
 
+/// Whether the file at `path` is a members file, and not a user's file of that name.
+pub(crate) fn is_ours(path: &Path) -> bool {
+    path.is_file() && plain_file::read(path, MEMBERS_FILE_BYTES_MAX).is_ok_and(|bytes| decode(&bytes).is_ok())
+}
+
 /// Reads the members of `overlay`. `None` if the file is missing, or is left from another overlay.
 ///
 /// # Errors

@@ -6,6 +6,7 @@
 use super::DataDir;
 use crate::error::{ErrorKind, StoreError};
 use crate::layout::{AtStart, Content, DataFile, Kind, names_in, own_files};
+use crate::members;
 use chinwag_os::fs::open_untrusted;
 use std::collections::BTreeSet;
 use std::io::Read as _;
@@ -46,10 +47,12 @@ impl DataDir {
 fn is_data_dir(dir: &Path) -> bool {
     let proofs = own_files(dir, |kind| matches!(kind.at_start(), AtStart::Proves));
     // The temporary file of a first key proves nothing.
-    proofs.iter().any(|proof| match proof.kind {
+    let has_proof = proofs.iter().any(|proof| match proof.kind {
         Kind::File(file) => proof.name == file.name(),
         Kind::Group(_) => true,
-    })
+    });
+    // After a loss of the key and the store, the user removes `overlay.toml` in order to join again.
+    has_proof || members::is_ours(&dir.join(DataFile::Members.name()))
 }
 
 fn is_in_the_way(path: &Path, name: &str) -> bool {

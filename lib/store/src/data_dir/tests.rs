@@ -302,6 +302,12 @@ fn a_data_directory_is_never_refused_for_its_names() {
         write_files(dir.path(), &[proof, "history", "name", "lock"]);
         assert_eq!(DataDir::unlocked(dir.path()).check_not_foreign(), Ok(()), "{proof}");
     }
+
+    let dir = tempfile::tempdir().unwrap();
+    write_files(dir.path(), &["name", "port"]);
+    let overlay = chinwag_base::OverlayId::of_root(&Keypair::from_secret([1; 32]).id());
+    crate::members::write(&dir.path().join("members"), overlay, &Default::default()).unwrap();
+    assert_eq!(DataDir::unlocked(dir.path()).check_not_foreign(), Ok(()));
 }
 
 #[test]
