@@ -4,7 +4,7 @@
 //! nor their path has had a fault since. Then a default that bob sets `--if absent` must not be written. And if he
 //! deletes the key, he must have it by then, or report that he is behind.
 //!
-//! [`searches`](super::searches) has the rule for a member that was cut off.
+//! `searches.rs` has the rule for a member that was cut off.
 
 use super::Checker;
 use super::paths::Paths;

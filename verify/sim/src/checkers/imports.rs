@@ -1,6 +1,6 @@
 //! An imported counter is one of its imports, plus increments.
 //!
-//! Clients import multiples of [`UNIT`], and add 1 at a time. So a total shows both parts: 2,003 is the base
+//! Clients import multiples of 1,000, and add 1 at a time. So a total shows both parts: 2,003 is the base
 //! 2,000 with three increments. Two imports that add up would give a base that no client has imported.
 //!
 //! An import resets the increments that its origin had seen, and clients don't know which. But an increment that
