@@ -2,7 +2,7 @@
 //!
 //! Suppose that bob's Wi-Fi was away for a minute, so he holds ada for down, and his next dial of her is half a
 //! minute away. Now the Wi-Fi is back, and a script sets a key `--if absent`. ada may have that key, so bob
-//! first asks who can be reached now:
+//! first checks which members he can reach now:
 //!
 //! 1. He dials each missing member and relay server, whatever its back-off, and pings each silent peer.
 //! 2. The search ends when each member has answered or its dial has failed, and after three seconds at most.
