@@ -1,4 +1,4 @@
-//! Runs every console block of docs/ with real daemons, and compares the output.
+//! Runs every console block of both books with real daemons, and compares the output.
 //!
 //! `CHINWAG_BLESS=1 cargo test-overlay book` writes the actual output into the pages instead, and
 //! regenerates the references of commands, settings, events and limits. Review the diff before you commit it.
@@ -31,8 +31,14 @@ const NOT_RUN: [(&str, usize); 9] = [
 /// Minimum number of commands, so that a parser that finds none fails the test.
 const COMMANDS_MIN: usize = 100;
 
-fn book_source_dir() -> PathBuf {
+/// The manual, which is for users.
+fn manual_dir() -> PathBuf {
     repository().join("docs/src")
+}
+
+/// The design book, which is for contributors.
+fn design_dir() -> PathBuf {
+    repository().join("docs/design")
 }
 
 /// Defines one test per page, so that pages run in parallel and fail by name.
@@ -58,11 +64,11 @@ pages! {
     members => "docs/src/members.md",
     troubleshooting => "docs/src/troubleshooting.md",
     settings => "docs/src/reference/settings.md",
-    design_membership => "docs/src/design/membership.md",
-    design_state => "docs/src/design/state.md",
-    design_replication => "docs/src/design/replication.md",
-    design_dht => "docs/src/design/dht.md",
-    design_connections => "docs/src/design/connections.md",
+    design_membership => "docs/design/membership.md",
+    design_state => "docs/design/state.md",
+    design_replication => "docs/design/replication.md",
+    design_dht => "docs/design/dht.md",
+    design_connections => "docs/design/connections.md",
     http => "docs/src/reference/http.md" with "curl",
 }
 
@@ -96,12 +102,12 @@ fn run_page_on_a_lan(page: &str, programs: &[&str]) {
     run_page(&repository().join(page), runner);
 }
 
-/// Every Markdown file of the book.
+/// Every Markdown file of both books.
 fn pages() -> Vec<PathBuf> {
-    files(&book_source_dir(), "md")
+    [files(&manual_dir(), "md"), files(&design_dir(), "md")].concat()
 }
 
-/// The Markdown files outside the book.
+/// The Markdown files outside the books.
 const GUIDES: [&str; 9] = [
     "README.md",
     "ARCHITECTURE.md",
@@ -114,7 +120,7 @@ const GUIDES: [&str; 9] = [
     "verify/sim/README.md",
 ];
 
-/// The book's pages and the guides.
+/// The books' pages and the guides.
 fn pages_with_guides() -> Vec<PathBuf> {
     let mut all = pages();
     all.extend(GUIDES.map(|name| repository().join(name)));
@@ -189,13 +195,19 @@ fn every_console_block_of_the_book_is_run_or_counted_as_skipped() {
 }
 
 #[test]
-fn summary_lists_every_page_and_all_links_resolve() {
-    let summary = std::fs::read_to_string(book_source_dir().join("SUMMARY.md")).unwrap();
-    let mut linked: Vec<PathBuf> = links(&summary).iter().map(|link| book_source_dir().join(link)).collect();
-    linked.sort();
-    let mut all = pages();
-    all.retain(|path| !path.ends_with("SUMMARY.md"));
-    assert_eq!(linked, all, "SUMMARY.md lists each page once");
+fn each_summary_lists_every_page_of_its_book() {
+    for book in [manual_dir(), design_dir()] {
+        let summary = std::fs::read_to_string(book.join("SUMMARY.md")).unwrap();
+        let mut linked: Vec<PathBuf> = links(&summary).iter().map(|link| book.join(link)).collect();
+        linked.sort();
+        let mut all = files(&book, "md");
+        all.retain(|path| !path.ends_with("SUMMARY.md"));
+        assert_eq!(linked, all, "SUMMARY.md lists each page once");
+    }
+}
+
+#[test]
+fn all_links_resolve() {
     let mut dead = Vec::new();
     for path in pages_with_guides() {
         let text = std::fs::read_to_string(&path).unwrap();
@@ -231,7 +243,7 @@ fn readme_has_at_most_900_words_outside_code_blocks() {
 
 #[test]
 fn dead_links_are_detected() {
-    let page = book_source_dir().join("install.md");
+    let page = manual_dir().join("install.md");
     assert_eq!(link_error(&page, "# A b\n", "#a-b"), None);
     assert!(link_error(&page, "# A b\n", "#a-c").is_some());
     assert_eq!(link_error(&page, "", "SUMMARY.md"), None);

@@ -91,6 +91,7 @@ fn every_command_that_the_book_or_a_hint_quotes_exists() {
         "SECURITY.md",
         "examples/lesson.md",
         "docs/src",
+        "docs/design",
         "lib/api/src",
         "cli/src",
         "daemon/src",

@@ -1,6 +1,6 @@
 //! Generates the references of events, settings and commands from the code, and compares them with the book.
 
-use super::book_source_dir;
+use super::manual_dir;
 use chinwag_api::event::{EventKind, EventRule, Field, Sharing};
 use chinwag_daemon::Config;
 use chinwag_harness::book::is_blessing;
@@ -10,7 +10,7 @@ use regex_lite::{Captures, Regex};
 
 #[test]
 fn events_reference_matches_the_table_of_events() {
-    let page = std::fs::read_to_string(book_source_dir().join("reference/events.md")).unwrap();
+    let page = std::fs::read_to_string(manual_dir().join("reference/events.md")).unwrap();
     let (introduction, _) = page.split_once("| event |").unwrap();
     let rows: String = EventKind::ALL.iter().copied().map(event_row).collect();
     let head =
@@ -86,7 +86,7 @@ fn cli_reference_matches_the_help_output() {
 
 /// Checks the text between a heading of the second level and the next one.
 pub(super) fn check_generated_section(page: &str, heading: &str, section: &str) {
-    let text = std::fs::read_to_string(book_source_dir().join(page)).unwrap();
+    let text = std::fs::read_to_string(manual_dir().join(page)).unwrap();
     let heading = format!("\n## {heading}\n");
     let (before, rest) = text.split_once(&heading).unwrap();
     let after = rest.find("\n## ").map_or("", |next| &rest[next..]);
@@ -94,7 +94,7 @@ pub(super) fn check_generated_section(page: &str, heading: &str, section: &str) 
 }
 
 fn check_generated_page(page: &str, reference: &str) {
-    let path = book_source_dir().join(page);
+    let path = manual_dir().join(page);
     if is_blessing() {
         std::fs::write(&path, reference).unwrap();
         return;
