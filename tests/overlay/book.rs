@@ -65,10 +65,7 @@ pages! {
     troubleshooting => "docs/src/troubleshooting.md",
     settings => "docs/src/reference/settings.md",
     design_membership => "docs/design/membership.md",
-    design_state => "docs/design/state.md",
-    design_replication => "docs/design/replication.md",
     design_dht => "docs/design/dht.md",
-    design_connections => "docs/design/connections.md",
     http => "docs/src/reference/http.md" with "curl",
 }
 
