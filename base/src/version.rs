@@ -1,5 +1,4 @@
-//! The versions of this program and of its wire protocol. `CONTRIBUTING.md` says how to change the first,
-//! and `docs/src/reference/formats.md` the second.
+//! The versions of this program and of its wire protocol. `CONTRIBUTING.md` says how to change each.
 
 use serde::{Deserialize, Serialize};
 

@@ -18,7 +18,7 @@
 //! | pass on what absent members have | `MatrixChanged`, `WantMatrix`, `Matrix` | `agreement/matrix_exchange` |
 //!
 //! The encoding identifies a variant by its position. So once these messages are released, a new one goes at
-//! the end of the enum, whatever its topic (`docs/src/reference/formats.md`).
+//! the end of the enum, whatever its topic ("Changing a format" in `CONTRIBUTING.md`).
 
 use crate::{After, AgreementBitmap};
 use chinwag_base::{Digest, Generation, Key, Lane, NodeId, ReplicaId};

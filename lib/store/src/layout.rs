@@ -4,7 +4,8 @@
 //! name matches a row of the table below. For example, `records.redb` is ours, and `records-2026` is not.
 //! Code that erases or moves files finds them with [`own_files`], and never by the beginning of a name.
 //!
-//! A new kind of file needs a row here, and one in the book's `reference/formats.md`.
+//! A new kind of file needs a row here, and its name in the manual's `reference/formats.md`. That page also
+//! says what the loss of a file costs if a user must know it. For the other files, the row says so.
 
 mod pattern;
 
@@ -129,23 +130,29 @@ table! {
         Records:     "records.redb",      S::Refused,  J::OwnStep, L::Disposed;
         /// The latest writes, until they move into the store.
         Journal:     "store.journal",     S::Refused,  J::OwnStep, L::Disposed;
-        /// How many writes the journal has.
+        /// How many writes the journal has. Without it, a loss of the journal's last writes is not reported.
         JournalEnd:  "store.end",         S::Refused,  J::Stays,   L::Disposed;
-        /// The clock of the writes that another member has.
+        /// The clock of the writes that another member has. Without it, any writer ends the repair of a lost
+        /// store.
         Confirmed:   "store.confirmed",   S::Refused,  J::Removed, L::Disposed;
-        /// The state of each member in each minute of the last day.
+        /// The state of each member in each minute of the last day. A day of 256 members takes 388 KiB.
+        /// Without it, `chinwag web` and `chinwag top` show no day before the start.
         History:     "history",           S::Refused,  J::Stays,   L::Disposed;
         /// The earlier values of keys.
         Past:        "past",              S::Refused,  J::OwnStep, L::Disposed;
         /// Those of an earlier membership.
         OldPast:     "past-before-join",  S::Refused,  J::Stays,   L::Disposed;
-        /// The times at which late writes have arrived.
+        /// The times at which late writes have arrived. It has 256 KiB at most. Without it, `chinwag history
+        /// --since` selects the earlier writes only by their writers' times.
         Arrivals:    "past-arrivals",     S::Refused,  J::Stays,   L::Disposed;
-        /// How long the values that expire have been here.
+        /// How long the values that expire have been here. Without it, expired values stay hidden for up to a
+        /// whole ttl before they are deleted.
         Ages:        "ages",              S::Refused,  J::Stays,   L::Disposed;
-        /// How far the check of the blobs has come.
+        /// How far the check of the blobs has come. Without it, that check begins again.
         Scrub:       "scrub",             S::Refused,  J::Stays,   L::Disposed;
-        /// The writes that absent members have had, as other members have reported them.
+        /// The writes that absent members have had, as other members have reported them. It also notes which
+        /// writes were logged as being on all members. Without it, the daemon shows less of absent members
+        /// until its next sync, and may repeat a `converged.known`.
         Matrix:      "matrix",            S::Refused,  J::Stays,   L::Disposed;
         /// This member's services, with their checks.
         Services:    "services.json",     S::Accepted, J::MovesUnlessFounder, L::Disposed;
@@ -153,7 +160,7 @@ table! {
         Snapshots:   "snapshots",         S::Refused,  J::Moves,   L::Disposed;
         /// A directory with the bytes of the blobs, a file each. It may be a mount or a link.
         Blobs:       "blobs",             S::Accepted, J::Stays,   L::DisposedByIndex;
-        /// The link to a disk of blobs that was given up.
+        /// The link to a disk of blobs that was given up. Its loss costs nothing.
         AbsentBlobs: "blobs.absent",      S::Refused,  J::Stays,   L::Archived;
         /// The overlay's root key. Only the founder may have it.
         RootKey:     "root.key",          S::Refused,  J::OwnStep, L::Archived;
@@ -162,17 +169,24 @@ table! {
         HttpSecret:  "http.key",          S::AcceptedAs(Content::Secret), J::OwnStep, L::Erased;
         /// The ports that the daemon has chosen.
         Port:        "port",              S::Refused,  J::OwnStep, L::Erased;
-        /// A copy of the overlay's relay servers, for a start without the keys.
+        /// A copy of the overlay's relay servers, for a start without the keys. The daemon writes it again
+        /// from the keys.
         Relays:      "relays",            S::Refused,  J::Stays,   L::Erased;
-        /// The time at which each member was last seen.
+        /// When each member was first listed and last seen, and whether its absence is logged. After a crash
+        /// of an idle daemon, a sighting may be up to ten minutes too early. Without it, offline members have
+        /// no date, and may be logged as down again.
         LastSeen:    "last-seen",         S::Refused,  J::Stays,   L::Erased;
-        /// The time of the last `init` or `join`.
+        /// The time of the last `init` or `join`. Without it, `history` and `logs --all` may show what came
+        /// before.
         Joined:      "joined",            S::Refused,  J::Stays,   L::Erased;
-        /// An empty file that exists from a join until the new member's store is first opened.
+        /// An empty file that exists from a join until the new member's store is first opened. Without it,
+        /// the new member may deny keys that have not arrived.
         Joining:     "joining",           S::Refused,  J::OwnStep, L::Erased;
-        /// The files that were removed before the join, and the members that were online then.
+        /// The files that were removed before the join, and the members that were online then. Without it,
+        /// timestamps decide which removed files this member can restore.
         FirstSync:   "first-sync",        S::Refused,  J::Removed, L::Erased;
-        /// The node's id, if a copy of this directory has taken over its key.
+        /// The node's id, if a copy of this directory has taken over its key. Without it, the daemon starts
+        /// again, and the copy stops.
         Superseded:  "superseded",        S::Refused,  J::Stays,   L::Erased;
         /// The overlay's name and id, and this node's grant.
         Credentials: "overlay.toml",      S::Proves,   J::Stays,   L::Erased;
@@ -183,24 +197,31 @@ table! {
         /// The node's key, from which its id derives.
         IdentityKey: "identity.key",      S::Proves,   J::OwnStep, L::Erased;
 
-        /// The Kademlia gateway's key, separate from the node's because external clients see it.
+        /// The Kademlia gateway's key, separate from the node's because external clients see it. Without it,
+        /// the gateway has a new id.
         GatewayKey:  "gateway.key",       S::AcceptedAs(Content::Secret),    J::Stays, L::Stays;
-        /// The latest events. A start that fails may write them before the node has a key.
+        /// The latest events. A start that fails may write them before the node has a key. It has 2.75 MiB at
+        /// most. Without it, `chinwag logs` shows nothing from before the start.
         Events:      "events.jsonl",      S::AcceptedAs(Content::Events),    J::Stays, L::Stays;
-        /// Locked by the process that uses the directory.
+        /// The id of the process that uses the directory, which holds a lock on the file. Each start creates
+        /// it if it is missing.
         Lock:        "lock",              S::AcceptedAs(Content::ProcessId), J::Stays, L::Stays;
         Config:      "config.toml",       S::Accepted, J::Stays,   L::Stays;
-        /// The command line's list of the user's other data directories.
+        /// The command line's list of the user's other data directories. Without it, commands don't know of
+        /// the stopped members in those, until their next start.
         OtherDirs:   "other-directories", S::Accepted, J::Stays,   L::Stays;
-        /// The members from which a lab has cut this daemon off.
+        /// The members from which a lab has cut this daemon off. Without it, the daemon starts without the
+        /// cut.
         LabCut:      "lab-cut.json",      S::Accepted, J::Stays,   L::Stays;
-        /// A directory with copies of files while they are converted (`format.rs`).
+        /// A directory with copies of files while they are converted (`format.rs`). Its loss costs nothing.
         Converting:  "migration.new",     S::Refused,  J::Stays,   L::Stays;
-        /// The same directory once all copies are converted.
+        /// The same directory once all copies are converted. Without it, the files that it has not replaced
+        /// yet are converted again.
         Converted:   "migration",         S::Refused,  J::Stays,   L::Stays;
     }
     groups {
-        /// The markers of the repairs that wait for the peers to return what was lost.
+        /// The markers of the repairs that wait for the peers to return what was lost. A start refuses new
+        /// damage meanwhile. Without them, it repairs that too.
         Repairs: ["store.repairing", "records.repairing"], S::Refused, J::Stays, L::Disposed;
         /// The test writes that show whether a disk has room.
         Probes: [".probe", ".probe-room"], S::Refused, J::Stays, L::Disposed;
@@ -221,7 +242,9 @@ table! {
         Damaged: ["store-damaged-N.redb", "records-damaged-N.redb"], S::Refused, J::Stays, L::Archived;
         /// The complete databases that are about to replace damaged ones (`repair.rs`).
         Replacements: ["store-damaged-N.next", "records-damaged-N.next"], S::Refused, J::Stays, L::Archived;
-        /// The states that could be read in damaged stores.
+        /// The states that could be read in damaged stores. Each stays until the overlay has its content
+        /// again. Without it, its export keeps the keys that other members return, and no command names its
+        /// files.
         Salvaged: ["store-salvaged-DIGEST.redb"], S::Refused, J::OwnStep, L::Archived;
         /// The journals, exports and unfinished files of those five kinds.
         SetAsideParts: [

@@ -3,7 +3,7 @@
 //!
 //! A failure here means that members of two releases would misunderstand each other, or that a release would
 //! misread the data of an earlier one. Don't change the example of a stored row;
-//! `docs/src/reference/formats.md` has the steps for changing a format.
+//! `CONTRIBUTING.md` has the steps for changing a format.
 
 use crate::wire::{self, Frame};
 use chinwag_base::{AccessList, Digest, Key, Keypair, Lane, OverlayId, PROTOCOL_VERSION, ReplicaId};
