@@ -26,7 +26,7 @@ const NOT_RUN: [(&str, usize); 9] = [
     ("not run: it would need a malicious member", 1),
     ("not run: it would need a member that goes", 2),
     ("not run: the tour has a test of its own", 1),
-    ("not run: what it finds depends on the machine", 4),
+    ("not run: what it finds depends on the machine", 3),
 ];
 /// Minimum number of commands, so that a parser that finds none fails the test.
 const COMMANDS_MIN: usize = 100;

@@ -5,6 +5,8 @@ use chinwag_base::NodeId;
 use serde::{Deserialize, Serialize};
 
 /// `GET /v1/answers/KEY`: what a read of a key returns on each member.
+///
+/// The daemon asks each online member, and waits three seconds for its answer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Answers {
     /// The key or field.

@@ -6,6 +6,11 @@ use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
 /// The reply to `GET /v1/check`, and the output of `chinwag doctor --store --json`.
+///
+/// The daemon reads every row of its store, and compares the result with its memory at the same commit. It
+/// then writes a damaged database anew from memory, and fetches a damaged blob from its other owners.
+///
+/// Writes wait while the pages are verified. One check runs at a time, and a second is refused with `busy`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Check {
     /// The name of the daemon whose store was checked; null if no daemon runs on the data directory.

@@ -178,6 +178,9 @@ pub struct DhtCell {
 }
 
 /// `GET /v1/dht/find/cell/KEY` and `GET /v1/dht/find/blob/HASH`: the members that store a record.
+///
+/// The reply lists each member that was asked, the nearest first. A record that no member holds is not an
+/// error.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct DhtFound {
     /// The record's Kademlia key: `/chinwag/cell/NAME` or `/chinwag/blob/HASH`.

@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 
 /// The reply to `GET /v1/diff/NAME`. The daemon compares the vector clocks of the last anti-entropy exchange
 /// without contacting the member, so the member may have received more since.
+///
+/// An offline member is compared as it was last seen, by this daemon or by the member in `reported_by`. For
+/// any other member without a connection, the error is `refused`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Diff {
     /// The member's name.

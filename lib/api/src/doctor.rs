@@ -80,6 +80,9 @@ impl Finding {
 }
 
 /// The reply to `GET /v1/doctor`, and the output of `chinwag doctor --json`.
+///
+/// The daemon examines itself, its data directory, its machine and its network. The command adds what it can
+/// examine without a daemon.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Doctor {
     /// The daemon's name; null if no daemon runs and only the data directory was checked.

@@ -8,14 +8,17 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ExplainQuery {
-    /// Dial the member first if it isn't connected, and wait up to a second for the result. A client that
-    /// polls should leave this off.
+    /// Dial the member first if it isn't connected, and wait up to a second for the result. The daemon does
+    /// that at most once in ten seconds. A client that polls should leave this off.
     #[serde(default, deserialize_with = "crate::paths::flag")]
     pub dial: bool,
 }
 
 /// The reply to `GET /v1/explain/NAME`: a member's state, and the evidence that the answering daemon has for
 /// that state.
+///
+/// NAME is the member's name or its id, or enough of its id to match no other. Another daemon may have other
+/// evidence.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Explanation {
     /// The member, as this daemon sees it now.
@@ -97,7 +100,7 @@ pub struct EvidenceEntry {
     pub what: EvidenceKind,
 }
 
-/// The kinds of evidence.
+/// The kinds of evidence. In JSON, the field `what` has the variant's name in `snake_case`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "what")]
 pub enum EvidenceKind {

@@ -19,9 +19,27 @@ pub struct HistoryQuery {
 }
 
 /// `GET /v1/timeline`: the state of each member in each of the last 900 seconds and 1,440 minutes, as this
-/// daemon saw it. A state is one byte, a `chinwag_base::MemberHealth`: `0x00` nothing recorded, `0x01`
-/// asleep, `0x10` stopped, `0x20` alive according to other members, `0x30` in sync, `0x31` to `0x3f` behind,
-/// `0x40` not heard, `0x50` suspected, `0x5f` unreachable, `0x60` down.
+/// daemon saw it.
+///
+/// A state is one byte, a `chinwag_base::MemberHealth`. The byte of a minute is the highest of its seconds,
+/// so a fault of one second remains visible.
+///
+/// | byte | state |
+/// |---|---|
+/// | `0x00` | nothing recorded: the daemon was off or paused, or did not know the member |
+/// | `0x01` | this machine slept; only in the daemon's own row |
+/// | `0x10` | stopped |
+/// | `0x20` | alive, according to other members; this daemon is not connected to it |
+/// | `0x30` | in sync |
+/// | `0x31` to `0x3f` | behind: a write has been missing for a second or longer; the low half is 1 + log₂ of their number |
+/// | `0x40` to `0x4f` | alive, but silent for some seconds, or this daemon has no connection left; the low half is φ |
+/// | `0x50` to `0x5e` | suspected; the low half is φ |
+/// | `0x5f` | unreachable: down, but no other member has confirmed that |
+/// | `0x60` | down |
+///
+/// At most 256 members have a row: this daemon, then members with a fault, then connected ones. The present
+/// second is left out until it is over. The minutes survive a restart, but after a crash up to nine of them
+/// show as not recorded.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum History {
@@ -105,6 +123,9 @@ pub struct WritesQuery {
 }
 
 /// `GET /v1/writes`: the latest changes that became visible on this daemon, newest first.
+///
+/// The daemon keeps 256 changes, and names them as a watch does. It cuts a value after 128 bytes, and
+/// `lacked_by` after 8 names.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Writes {
     /// The changes.

@@ -5,6 +5,8 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 
 /// The reply to `GET /v1/dht/positions`: the members in Kademlia's id space.
+///
+/// The XOR of a member's position and a record's is their distance.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DhtPositions {
     /// All members, also the offline ones, in the order of their positions.

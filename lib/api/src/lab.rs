@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 /// The request and reply of `POST /v1/lab/cut`: the daemon drops all packets to and from these members, and
 /// an empty list restores all traffic. To partition a network,
 /// send each daemon the members on the other side.
+///
+/// Only the daemons of `chinwag lab` accept this request. The error of all others is `refused`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct LabCut {
     /// The members to cut off.

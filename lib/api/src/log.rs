@@ -30,6 +30,8 @@ pub struct LogQuery {
 }
 
 /// `GET /v1/logs/NAME`: the events that a member shares with the others.
+///
+/// The error is `inconclusive` for a member that is offline, or silent for ten seconds.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct LogPage {
     /// The events, oldest first. Their times are shifted to this daemon's clock, and none is in the future.

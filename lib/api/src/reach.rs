@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 
 /// The reply to `GET /v1/reach`, which asks each alive or suspect member to ping its peers and report the
 /// results.
+///
+/// The daemon waits up to 4 s for the answers. It runs two queries at a time, and refuses a third with
+/// `busy`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Reach {
     /// The time until the last answer, or until this daemon stopped waiting.
@@ -17,7 +20,7 @@ pub struct Reach {
     /// The members that were not asked, because they are down or stopped.
     #[serde(default)]
     pub down: Vec<ReachMember>,
-    /// The live members whose round trip from this daemon is too long for the test. Their silence during it
+    /// The live members whose round trip from this daemon exceeds a second. Their silence during the test
     /// proves nothing, so it is in neither `missing` nor an answer's `unreachable`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub slow: Vec<ReachMember>,

@@ -5,6 +5,9 @@ use serde::{Deserialize, Serialize};
 
 /// `GET /v1/trace/KEY`: how and when the last write to a key, or to any field of it, reached each member.
 /// Times are by each member's own clock.
+///
+/// Connected members have two seconds to answer. A daemon traces its last 4,096 writes since its start. For
+/// an older one, the error is `no_such_key`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trace {
     /// The written key or field.
@@ -49,7 +52,7 @@ pub struct TraceMember {
 pub enum TracePath {
     /// A client of the member made the write.
     Local,
-    /// The writer pushed the write as soon as it was durable.
+    /// The writer sent the write to the member itself.
     Pushed,
     /// Another member relayed the write along the rings.
     Relayed,
