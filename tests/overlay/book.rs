@@ -3,6 +3,7 @@
 //! `CHINWAG_BLESS=1 cargo test-overlay book` writes the actual output into the pages instead, and
 //! regenerates the references of commands, settings, events and limits. Review the diff before you commit it.
 
+mod commands;
 mod generated;
 mod limits;
 
@@ -150,14 +151,13 @@ fn links(text: &str) -> Vec<String> {
 
 /// The anchors of a page's headings, as mdBook makes them.
 fn anchors(text: &str) -> Vec<String> {
-    let headings = text.lines().filter(|line| line.starts_with('#'));
-    headings
-        .map(|line| {
-            let title = line.trim_start_matches('#').trim().to_lowercase();
-            let kept = title.chars().filter(|c| c.is_alphanumeric() || " -_".contains(*c));
-            kept.collect::<String>().replace(' ', "-")
-        })
-        .collect()
+    text.lines().filter(|line| line.starts_with('#')).map(anchor).collect()
+}
+
+fn anchor(heading: &str) -> String {
+    let title = heading.trim_start_matches('#').trim().to_lowercase();
+    let kept = title.chars().filter(|c| c.is_alphanumeric() || " -_".contains(*c));
+    kept.collect::<String>().replace(' ', "-")
 }
 
 #[test]

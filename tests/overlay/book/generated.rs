@@ -1,21 +1,29 @@
-//! Generates the references of events, settings and commands from the code, and compares them with the book.
+//! Generates the references of events and settings from the code, and compares them with the books.
 
-use super::manual_dir;
-use chinwag_api::event::{EventKind, EventRule, Field, Sharing};
+use super::{design_dir, manual_dir};
+use chinwag_api::event::{EventKind, EventRule, Field, Level, Sharing};
 use chinwag_daemon::Config;
 use chinwag_harness::book::is_blessing;
-use chinwag_harness::{process, program};
 use clap::{Arg, ArgAction, Args as _, Command};
 use regex_lite::{Captures, Regex};
+use std::path::Path;
 
+/// The manual has each event that the default log can show, and the design book has the others.
 #[test]
 fn events_reference_matches_the_table_of_events() {
-    let page = std::fs::read_to_string(manual_dir().join("reference/events.md")).unwrap();
+    let is_shown = |kind: &EventKind| kind.declaration().levels.iter().any(|level| *level >= Level::Info);
+    let (shown, hidden): (Vec<_>, Vec<_>) = EventKind::ALL.iter().copied().partition(is_shown);
+    check_event_table(&manual_dir().join("reference/events.md"), &shown);
+    check_event_table(&design_dir().join("events.md"), &hidden);
+}
+
+fn check_event_table(path: &Path, kinds: &[EventKind]) {
+    let page = std::fs::read_to_string(path).unwrap();
     let (introduction, _) = page.split_once("| event |").unwrap();
-    let rows: String = EventKind::ALL.iter().copied().map(event_row).collect();
+    let rows: String = kinds.iter().copied().map(event_row).collect();
     let head =
         "| event | area | level | when | shared fields | private fields |\n|---|---|---|---|---|---|\n";
-    check_generated_page("reference/events.md", &format!("{introduction}{head}{rows}"));
+    check_generated_page(path, &format!("{introduction}{head}{rows}"));
 }
 
 fn event_row(kind: EventKind) -> String {
@@ -79,86 +87,26 @@ fn quote_flags(help: &str) -> String {
     flag.replace_all(help, quote).into_owned()
 }
 
-#[test]
-fn cli_reference_matches_the_help_output() {
-    check_generated_page("reference/cli.md", &generate_cli_reference());
-}
-
 /// Checks the text between a heading of the second level and the next one.
 pub(super) fn check_generated_section(page: &str, heading: &str, section: &str) {
-    let text = std::fs::read_to_string(manual_dir().join(page)).unwrap();
+    let path = manual_dir().join(page);
+    let text = std::fs::read_to_string(&path).unwrap();
     let heading = format!("\n## {heading}\n");
     let (before, rest) = text.split_once(&heading).unwrap();
     let after = rest.find("\n## ").map_or("", |next| &rest[next..]);
-    check_generated_page(page, &format!("{before}{heading}\n{section}{after}"));
+    check_generated_page(&path, &format!("{before}{heading}\n{section}{after}"));
 }
 
-fn check_generated_page(page: &str, reference: &str) {
-    let path = manual_dir().join(page);
+pub(super) fn check_generated_page(path: &Path, reference: &str) {
     if is_blessing() {
-        std::fs::write(&path, reference).unwrap();
+        std::fs::write(path, reference).unwrap();
         return;
     }
-    let page = std::fs::read_to_string(&path).unwrap();
+    let page = std::fs::read_to_string(path).unwrap();
     let first = page.lines().zip(reference.lines()).find(|(page, output)| page != output);
     assert!(
         page == reference,
         "{} is out of date: CHINWAG_BLESS=1 cargo test-overlay reference_matches\n{first:#?}",
         path.display()
     );
-}
-
-/// Generates the command reference page from the help of every command.
-fn generate_cli_reference() -> String {
-    let mut page =
-        "# Commands\n\nThis page is generated from `--help`. The global options are listed once, under `chinwag`.\n".to_owned();
-    let mut waiting = vec![vec!["chinwag".to_owned()]];
-    while let Some(words) = waiting.pop() {
-        let help = help_text(&words);
-        let help = help.replace("  -h, --help\n          Print help (see a summary with '-h')\n\n", "");
-        let help = help.replace("Options:\nExamples:", "Examples:");
-        page += &format!("\n## {}\n\n```text\n{}\n```\n", words.join(" "), help.trim_end());
-        let commands = parse_subcommands(&help).into_iter().rev();
-        waiting.extend(commands.map(|name| words.iter().cloned().chain([name]).collect()));
-    }
-    page
-}
-
-/// The output of a command's `--help`.
-fn help_text(words: &[String]) -> String {
-    let mut command = process::command(program());
-    command.args(&words[1..]).arg("--help");
-    let output = command.output().unwrap();
-    assert!(output.status.success(), "{words:?}: {output:?}");
-    let text = String::from_utf8(output.stdout).unwrap();
-    text.lines().map(str::trim_end).collect::<Vec<_>>().join("\n")
-}
-
-/// The subcommands in a help text: the indented names under any heading that lists commands.
-fn parse_subcommands(help: &str) -> Vec<String> {
-    let mut found = Vec::new();
-    let mut in_command_list = false;
-    for line in help.lines() {
-        if let Some(title) = line.strip_suffix(':').filter(|t| !t.starts_with(' ')) {
-            in_command_list =
-                !["Options", "Global options", "Arguments", "Usage", "Examples"].contains(&title);
-        } else if let Some(name) =
-            line.strip_prefix("  ").filter(|_| in_command_list).and_then(|l| l.split(' ').next())
-        {
-            // Skips continuation lines and examples.
-            if name.starts_with(|c: char| c.is_ascii_lowercase()) && name != "help" {
-                found.push(name.to_owned());
-            }
-        }
-    }
-    found
-}
-
-#[test]
-fn subcommands_are_parsed_from_help_output() {
-    let help = "About\n\nUsage: x [OPTIONS] <COMMAND>\n\nRun:\n  up       Run\n           on\n  lab      Lab\n\nOptions:\n  -n, --name <NAME>\n";
-    assert_eq!(parse_subcommands(help), ["up", "lab"]);
-    let nested =
-        "Usage: x dht <COMMAND>\n\nCommands:\n  put   Put\n  help  Print\n\nArguments:\n  <KEY>  K\n";
-    assert_eq!(parse_subcommands(nested), ["put"]);
 }
