@@ -90,7 +90,8 @@ const MEMBERS: &[Limit] = limits! {
     RELAYS_MAX: "relays of an overlay that are no members" => "refused; after concurrent additions, the first four are used",
     GUESTS_MAX: "machines that join through one relay at a time" => "one that has had a second is displaced, or the join waits",
     GUEST_MS_MAX: "redeeming an invite through a relay" => "closed",
-    DIAL_MS_MAX: "a dial that gets an answer; one without fails after 5 s" => "it fails, and is repeated later",
+    DIAL_MS_MAX: "a dial that gets an answer, of which its admission may take 20 s; one without an answer fails after 5 s"
+        => "it fails, and is repeated later",
     UNADMITTED_BYTES_MAX: "what a peer sends before its admission" => "closed",
 };
 
