@@ -142,7 +142,7 @@ table! {
         Past:        "past",              S::Refused,  J::OwnStep, L::Disposed;
         /// Those of an earlier membership.
         OldPast:     "past-before-join",  S::Refused,  J::Stays,   L::Disposed;
-        /// The times at which late writes have arrived. It has 256 KiB at most. Without it, `chinwag history
+        /// The times at which late writes have arrived, in 256 KiB at most. Without this file, `history
         /// --since` selects the earlier writes only by their writers' times.
         Arrivals:    "past-arrivals",     S::Refused,  J::Stays,   L::Disposed;
         /// How long the values that expire have been here. Without it, expired values stay hidden for up to a
@@ -200,8 +200,8 @@ table! {
         /// The Kademlia gateway's key, separate from the node's because external clients see it. Without it,
         /// the gateway has a new id.
         GatewayKey:  "gateway.key",       S::AcceptedAs(Content::Secret),    J::Stays, L::Stays;
-        /// The latest events. A start that fails may write them before the node has a key. It has 2.75 MiB at
-        /// most. Without it, `chinwag logs` shows nothing from before the start.
+        /// The latest events, in 2.75 MiB at most. A start that fails may write them before the node has a
+        /// key. Without this file, `chinwag logs` shows nothing from before the start.
         Events:      "events.jsonl",      S::AcceptedAs(Content::Events),    J::Stays, L::Stays;
         /// The id of the process that uses the directory, which holds a lock on the file. Each start creates
         /// it if it is missing.
