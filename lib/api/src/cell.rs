@@ -2,6 +2,7 @@
 
 use crate::bytes::{self, Bytes};
 use chinwag_base::Digest;
+use chinwag_base::key::printable;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -78,6 +79,12 @@ impl Cell {
             ..self
         }
     }
+}
+
+/// A key, or a field of it, for messages: `key[field][field]`.
+pub fn key_path(key: &str, field: &[String]) -> String {
+    let fields: String = field.iter().map(|name| format!("[{}]", printable(name))).collect();
+    format!("{}{fields}", printable(key))
 }
 
 /// The expiry of one register value, set element or flag.

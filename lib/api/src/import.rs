@@ -1,9 +1,11 @@
 //! Importing an export, and restoring a snapshot.
 
-use crate::{Content, Wait, WriteReply};
+use crate::{Content, Wait, WriteReply, english};
+use chinwag_base::key::printable;
 use chinwag_base::limits::IMPORT_NAMED_KEYS_MAX;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::fmt;
 use std::ops::Not;
 use std::path::PathBuf;
 
@@ -54,7 +56,7 @@ pub struct ImportQuery {
 pub enum ImportFormat {
     /// A JSON object, whose nesting becomes `/`. A value that is no string is stored as it is spelled.
     Json,
-    /// A `.env` file. Variables are not expanded.
+    /// A `.env` file. A reference such as `${NAME}` is refused, because nothing is expanded.
     Env,
 }
 
@@ -87,10 +89,19 @@ pub struct Imported {
     pub imported: u64,
     /// Number of written keys that had another content.
     pub overwritten: u64,
+    /// Up to 1,000 of those keys, with those that other members have written first, and of these the newest.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replaced: Vec<ReplacedKey>,
     /// Number of keys that had the line's content already.
     pub unchanged: u64,
     /// The keys with another content that [`Existing`] left as they are.
     pub kept: KeyList,
+    /// For a document with a prefix: the keys below that prefix which the document lacks. They stay.
+    #[serde(default, skip_serializing_if = "KeyList::is_empty")]
+    pub not_in_file: KeyList,
+    /// For a document: sentences for a person, on what may not come back as it is in the file.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
     /// Number of values whose ttl has passed. They don't count as skipped.
     pub expired: u64,
     /// Number of keys in `skipped`.
@@ -140,6 +151,38 @@ impl KeyList {
             self.keys.push(key.to_owned());
         }
     }
+
+    /// Whether there is no key.
+    pub fn is_empty(&self) -> bool {
+        self.count == 0
+    }
+}
+
+/// `a, b and 3 more`.
+impl fmt::Display for KeyList {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let keys = Vec::from_iter(self.keys.iter().map(|key| printable(key).into_owned()));
+        f.write_str(&english::list_of_total(&keys, self.count))
+    }
+}
+
+/// A key whose content an import has overwritten.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplacedKey {
+    /// The key. A field is written as `key[field]`.
+    pub key: String,
+    /// The write that the import has replaced. Only a register has one, also within a map.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub written: Option<LastWrite>,
+}
+
+/// The newest write to a key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastWrite {
+    /// The name of the member that wrote it.
+    pub origin: String,
+    /// The time of the write, by the writer's clock.
+    pub at_unix_ms: u64,
 }
 
 /// The reason why an import skips a value.

@@ -96,6 +96,7 @@ pub mod convert;
 pub mod dht;
 pub mod diff;
 pub mod doctor;
+pub mod dotenv;
 pub mod english;
 pub mod event;
 pub mod explain;
@@ -165,7 +166,9 @@ pub use history::{
     History, HistoryColumns, HistoryMember, HistoryQuery, HistoryRows, HistorySince, LatestWrite,
     WholeHistory, WriteStage, Writes, WritesQuery,
 };
-pub use import::{Existing, ImportFormat, ImportQuery, Imported, KeyList, PlannedChange, SkipReason};
+pub use import::{
+    Existing, ImportFormat, ImportQuery, Imported, KeyList, LastWrite, PlannedChange, ReplacedKey, SkipReason,
+};
 pub use index::{Endpoint, Index};
 pub use kad::{
     DhtBucket, DhtBucketMember, DhtBuckets, DhtLookup, DhtLookupStep, DhtPosition, DhtPositions, LookupCause,

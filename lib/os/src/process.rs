@@ -9,6 +9,7 @@ mod imp;
 #[cfg(feature = "tokio")]
 pub use group::{EXIT_TIMEOUT, ProcessGroup};
 
+use std::ffi::OsStr;
 use std::io;
 use std::process::Command;
 
@@ -17,6 +18,9 @@ pub const DETACHED_ENV: &str = "CHINWAG_DETACHED";
 
 /// Whether other users can read the command line of a process.
 pub const IS_COMMAND_LINE_PUBLIC: bool = imp::IS_COMMAND_LINE_PUBLIC;
+
+/// Whether `path` and `PATH` are the same variable.
+pub const DO_VARIABLES_IGNORE_CASE: bool = cfg!(windows);
 
 /// The number of open files that [`raise_open_files_limit`] asks for:
 /// several times a daemon's peers and clients.
@@ -46,6 +50,11 @@ pub fn send(pid: u32, signal: Signal) {
 /// The command that runs `script` in the system's shell: `sh`, or `cmd` on Windows.
 pub fn shell(script: &str) -> Command {
     imp::shell(script)
+}
+
+/// The value of a variable with these bytes; `None` on Windows unless they are UTF-8.
+pub fn variable_value(bytes: &[u8]) -> Option<&OsStr> {
+    imp::variable_value(bytes)
 }
 
 /// Makes the child the leader of a new process group. Ctrl-C in the terminal then doesn't reach the child.

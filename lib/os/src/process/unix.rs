@@ -1,7 +1,9 @@
 use super::Signal;
 use rustix::io::Errno;
 use rustix::process::{self as sys, Pid, Resource, Rlimit};
+use std::ffi::OsStr;
 use std::io;
+use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
@@ -108,6 +110,10 @@ impl GroupHandle {
     pub(super) fn kill(&self) {
         let _ = sys::kill_process_group(self.leader, sys::Signal::KILL);
     }
+}
+
+pub(super) fn variable_value(bytes: &[u8]) -> Option<&OsStr> {
+    Some(OsStr::from_bytes(bytes))
 }
 
 pub(super) fn exec(command: &mut Command) -> io::Error {

@@ -4,6 +4,7 @@
 
 use super::Signal;
 use crate::windows::{check, has_code, own};
+use std::ffi::OsStr;
 use std::io;
 use std::os::windows::io::{AsRawHandle as _, OwnedHandle};
 use std::os::windows::process::CommandExt as _;
@@ -162,6 +163,10 @@ impl GroupHandle {
         // SAFETY: The job is open.
         unsafe { windows_sys::Win32::System::JobObjects::TerminateJobObject(self.0.as_raw_handle(), KILLED) };
     }
+}
+
+pub(super) fn variable_value(bytes: &[u8]) -> Option<&OsStr> {
+    str::from_utf8(bytes).ok().map(OsStr::new)
 }
 
 pub(super) fn exec(command: &mut Command) -> io::Error {
