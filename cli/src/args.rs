@@ -52,6 +52,7 @@ pub(crate) enum Command {
     #[command(alias = "ls")]
     Keys(commands::keys::KeysArgs),
     Watch(commands::watch::WatchArgs),
+    Run(commands::run::RunArgs),
     History(commands::history::HistoryArgs),
     Incr(commands::incr::IncrArgs),
     Sadd(commands::sadd::SaddArgs),
@@ -101,7 +102,10 @@ pub(crate) enum Command {
 /// The headings of `--help`, each with its commands, the most used first.
 /// A test checks that they cover [`Command`].
 const GROUPS: [(&str, &[&str]); 5] = [
-    ("Keys and files", &["set", "get", "del", "keys", "watch", "history", "incr", "sadd", "srem", "file"]),
+    (
+        "Keys and files",
+        &["set", "get", "del", "keys", "watch", "run", "history", "incr", "sadd", "srem", "file"],
+    ),
     ("Overlay", &["init", "invite", "join", "connect", "relay", "leave", "grant", "evict"]),
     ("Observe", &["status", "members", "ip", "logs", "top", "web", "wait", "explain", "doctor"]),
     ("Daemon", &["up", "down", "restart", "daemon", "autostart", "config", "lab"]),

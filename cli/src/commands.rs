@@ -33,6 +33,7 @@ pub(crate) mod members;
 mod pattern;
 pub(crate) mod relay;
 pub(crate) mod restart;
+pub(crate) mod run;
 pub(crate) mod sadd;
 pub(crate) mod services;
 pub(crate) mod set;

@@ -94,6 +94,7 @@ async fn run_command(command: Command, context: &mut Context) -> Result<Exit, Ab
         Command::Sadd(args) => args.run(context).await,
         Command::Srem(args) => args.run(context).await,
         Command::Keys(args) => args.run(context).await,
+        Command::Run(args) => args.run(context).await,
         Command::History(args) => args.run(context).await,
         Command::Watch(args) => args.run(context).await,
         Command::Data(args) => args.run(context).await,

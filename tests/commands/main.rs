@@ -11,6 +11,7 @@ mod data;
 mod examples;
 mod lab;
 mod members;
+mod run;
 mod transcripts;
 
 use chinwag_harness::book::{Runner, run_page};

@@ -250,6 +250,8 @@ fn dead_links_are_detected() {
 /// Catches file paths and limit names in the book that a move or a rename has made stale.
 #[test]
 fn every_file_and_every_limit_that_the_book_names_exists() {
+    const VARIABLE_STARTS: [&str; 8] =
+        ["CHINWAG_", "RUST_", "XDG_", "LC_", "DB_HOST", "GCONV_PATH", "NODE_OPTIONS", "PROMPT_COMMAND"];
     let file =
         Regex::new(r"`((?:cli|crdt|daemon|dht|examples|gossip|lib|membership|tests|verify)/[\w/.-]+)`")
             .unwrap();
@@ -271,7 +273,7 @@ fn every_file_and_every_limit_that_the_book_names_exists() {
         }
 
         // All other upper-case names are environment variables.
-        let is_variable = |name: &str| ["CHINWAG_", "RUST_", "XDG_"].iter().any(|it| name.starts_with(it));
+        let is_variable = |name: &str| VARIABLE_STARTS.iter().any(|it| name.starts_with(it));
         for found in limit.captures_iter(&text).filter(|found| !is_variable(&found[1])) {
             let declared = format!("pub const {}: ", &found[1]);
             assert!(limits.contains(&declared), "{}: there is no limit {}", path.display(), &found[1]);

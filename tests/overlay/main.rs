@@ -68,6 +68,7 @@ mod keys {
     mod decisions;
     mod deleting;
     mod documents;
+    mod env_files;
     mod equal_values;
     mod fanout;
     mod hidden_keys;

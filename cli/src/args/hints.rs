@@ -9,7 +9,8 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 type Guesses = [(&'static [&'static str], &'static str)];
 
 const COMMANDS: &Guesses = &[
-    (&["run", "serve"], "chinwag up"),
+    (&["serve"], "chinwag up"),
+    (&["exec", "env"], "chinwag run PREFIX -- COMMAND"),
     (&["shutdown", "quit", "kill", "disconnect", "logout"], "chinwag down"),
     (&["install"], "chinwag autostart on"),
     (&["settings", "configure"], "chinwag config show"),

@@ -35,8 +35,9 @@ const LISTED_KEYS_MAX: usize = 20;
 ///
 /// `chinwag data snapshots` lists recent deletes, each with its undo.
 ///
-/// The name of a key that exists means only that key, even with * or ? in it. While `chinwag history` has
-/// that key, the name deletes no others. In a script, write 'why\?'.
+/// If the keys why? and whys exist, `del 'why?'` deletes only the first, because the name of a key is no
+/// pattern. A repetition would delete whys, so it is refused for as long as `chinwag history` remembers the
+/// key why?. In a script, write 'why\?', which always means that one key.
 ///
 /// A key that doesn't exist is not an error. Many keys are deleted in several writes; after an error, the
 /// same command continues.

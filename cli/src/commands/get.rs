@@ -1,7 +1,7 @@
 mod all;
 
 use super::after::AfterArgs;
-use super::document::{self, Format};
+use super::document::{self, CaseArg, Format, Layout};
 use super::history::{earlier_cell, with_deletion};
 use super::write::{FieldArgs, with_key_hint};
 use crate::complete;
@@ -40,6 +40,8 @@ pub(crate) struct GetArgs {
     #[arg(long, value_enum, ignore_case = true)]
     #[arg(conflicts_with_all = ["all", "siblings", "back", "field", "raw", "json"])]
     format: Option<Format>,
+    #[command(flatten)]
+    case: CaseArg,
     /// Ask each member for its value, and compare the answers
     ///
     /// Exits with 0 if all members have answered and agree, with 1 if answers differ, and otherwise with 7.
@@ -70,8 +72,8 @@ pub(crate) struct GetArgs {
 impl GetArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let output = self.output.as_deref().filter(|path| *path != Path::new("-"));
-        match (self.format, self.keys.as_slice()) {
-            (Some(format), _) => self.get_document(context, format, output).await,
+        match (Layout::of(self.format, self.case)?, self.keys.as_slice()) {
+            (Some(layout), _) => self.get_document(context, layout, output).await,
             (None, [key]) => self.get_one(context, key, output).await,
             (None, keys) => {
                 let typed = Vec::from_iter(keys.iter().map(text::argument)).join(" ");
@@ -85,7 +87,7 @@ impl GetArgs {
     async fn get_document(
         &self,
         context: &mut Context,
-        format: Format,
+        layout: Layout,
         output: Option<&Path>,
     ) -> Result<Exit, Abort> {
         let client = context.client()?;
@@ -93,9 +95,10 @@ impl GetArgs {
         let query = CellQuery { siblings: false, token, timeout_ms };
         let cells = document::read_named(&client, &self.keys, query).await;
         let cells = cells.map_err(|failure| with_key_hint(failure, "chinwag keys"))?;
-        let rendered = format.render(&cells, "")?;
+        let rendered = layout.render(&cells, "")?;
         document::note_conflicts(context, &cells)?;
-        output_document(context, output, &rendered, &cells)?;
+        document::note_readers(context, &rendered.notes)?;
+        output_document(context, output, &rendered.text, &cells)?;
         Ok(Exit::Yes)
     }
 

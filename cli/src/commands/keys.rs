@@ -1,5 +1,5 @@
 use super::after::AfterArgs;
-use super::document::{self, Format};
+use super::document::{self, CaseArg, Format, Layout};
 use super::get::output_document;
 use super::pattern::PatternArg;
 use crate::context::Context;
@@ -51,6 +51,8 @@ pub(crate) struct KeysArgs {
     /// pattern matches no key.
     #[arg(long, value_enum, ignore_case = true, conflicts_with_all = ["long", "conflicts", "limit", "json"])]
     format: Option<Format>,
+    #[command(flatten)]
+    case: CaseArg,
     /// Write the document to this file, atomically; after a refusal, or without a key, it is unchanged
     ///
     /// A new file gets the mode 600, so only you can read it. An existing file keeps its mode.
@@ -62,14 +64,15 @@ pub(crate) struct KeysArgs {
 
 impl KeysArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
+        let layout = Layout::of(self.format, self.case)?;
         let client = context.client()?;
         let (token, timeout_ms) = self.after.query();
         let pattern = self.pattern.pattern.clone();
         let conflicts = self.conflicts;
 
-        if let Some(format) = self.format {
+        if let Some(layout) = layout {
             let query = CellsQuery { pattern, token, timeout_ms, ..CellsQuery::default() };
-            return print_document(context, &client, query, format, self.output.as_deref()).await;
+            return print_document(context, &client, query, layout, self.output.as_deref()).await;
         }
         if self.long {
             let query =
@@ -145,18 +148,19 @@ async fn print_document(
     context: &mut Context,
     client: &Client,
     query: CellsQuery,
-    format: Format,
+    layout: Layout,
     output: Option<&Path>,
 ) -> Result<Exit, Abort> {
     let pattern = query.pattern.clone();
     let cells = document::read_matching(client, query).await?;
-    let text = format.render(&cells, &document::prefix_of(pattern.as_deref()))?;
+    let rendered = layout.render(&cells, &document::prefix_of(pattern.as_deref()))?;
     document::note_conflicts(context, &cells)?;
+    document::note_readers(context, &rendered.notes)?;
 
     // A program must not start without its settings because of a mistyped pattern.
     let is_unmatched = cells.is_empty() && pattern.is_some();
     if !is_unmatched || output.is_none() {
-        output_document(context, output, &text, &cells)?;
+        output_document(context, output, &rendered.text, &cells)?;
     }
     if is_unmatched {
         context.out.note(&document::no_match_message(pattern.as_deref()))?;

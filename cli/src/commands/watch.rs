@@ -6,6 +6,7 @@ mod values;
 
 pub(super) use outage::OutageNotes;
 
+use super::document::{CaseArg, Layout};
 use super::pattern::PatternArg;
 use crate::context::Context;
 use crate::exit::{Abort, until_output_closed};
@@ -33,7 +34,7 @@ use std::time::Duration;
 /// With --to or a COMMAND the watch acts on the current state instead: once at the start, and again a
 /// moment after a new value. One command runs at a time, and a failed one is
 /// repeated after 1 s, 2 s, and so on up to a minute. Such a watch waits for its daemon, and runs until a
-/// signal ends it together with its command. A command that asks at the terminal fails.
+/// signal or another overlay ends it together with its command. A command that asks at the terminal fails.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag watch
@@ -59,6 +60,8 @@ pub(crate) struct WatchArgs {
     reconnect: bool,
     #[command(flatten)]
     effect: Option<EffectArgs>,
+    #[command(flatten)]
+    case: CaseArg,
 }
 
 /// The pause between two attempts to find a stopped daemon.
@@ -67,8 +70,9 @@ pub(super) const RECONNECT_DELAY: Duration = Duration::from_millis(250);
 impl WatchArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         match self.effect {
-            Some(effect) => effect.run(context, self.pattern.pattern.as_deref()).await,
+            Some(effect) => effect.run(context, self.pattern.pattern.as_deref(), self.case).await,
             None => {
+                Layout::of(None, self.case)?;
                 let selection = context.selection.clone();
                 until_output_closed(context.out.closed(), selection.in_same_overlay(self.print(context)))
                     .await

@@ -2,13 +2,8 @@
 
 use super::text;
 use chinwag_api::{AppliedOp, Bytes, Content, human};
-use chinwag_base::key::printable;
 
-/// A key, or a field of it, for messages: `key[field][field]`.
-pub(crate) fn key_path(key: &str, field: &[String]) -> String {
-    let fields: String = field.iter().map(|name| format!("[{}]", printable(name))).collect();
-    format!("{}{fields}", printable(key))
-}
+pub(crate) use chinwag_api::cell::key_path;
 
 /// Formats a key and its field path as command-line arguments: `user --field address`.
 pub(crate) fn key_arguments(key: &str, field: &[String]) -> String {

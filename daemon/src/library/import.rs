@@ -148,10 +148,16 @@ pub struct Imported {
     pub imported: u64,
     /// The number of written keys that had another content.
     pub overwritten: u64,
+    /// Up to 1,000 of those keys, other members' newest writes first. A field is written as `key[field]`.
+    pub replaced: Vec<String>,
     /// The number of keys that had the export's content already.
     pub unchanged: u64,
     /// The number of keys with another content that [`Existing`] has left as they are.
     pub kept: u64,
+    /// For a [document](Import::document) with a prefix: the first 1,000 keys below that prefix which it lacks.
+    pub not_in_file: Vec<String>,
+    /// For a document: sentences for a person, on what may not come back as it is in the file.
+    pub notes: Vec<String>,
     /// The number of values whose ttl has passed. They don't count as skipped.
     pub expired: u64,
     /// The first 1,000 keys that were skipped for each reason, entirely or in part.
@@ -169,8 +175,11 @@ impl Imported {
             snapshot: done.snapshot,
             imported: done.imported,
             overwritten: done.overwritten,
+            replaced: done.replaced.into_iter().map(|replaced| replaced.key).collect(),
             unchanged: done.unchanged,
             kept: done.kept.count,
+            not_in_file: done.not_in_file.keys,
+            notes: done.notes,
             expired: done.expired,
             skipped: done.skipped.into_iter().map(|(reason, list)| (reason, list.keys)).collect(),
             unverified: done.unverified,

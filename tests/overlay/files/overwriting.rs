@@ -117,11 +117,11 @@ async fn a_document_of_keys_is_private_and_stays_after_a_refusal() {
     let ada = env.start_founder("ada").await;
     let file = env.path().join("app.env");
     ada.write(vec![chinwag_harness::set("cfg/password", "hunter2")]).await.unwrap();
-    env.run("keys cfg/ --format env -o app.env").await.exits(0);
+    env.run("keys cfg/ --format env --upper -o app.env").await.exits(0);
     assert_eq!(std::os::unix::fs::MetadataExt::mode(&file.metadata().unwrap()) & 0o777, 0o600);
 
     ada.write(vec![chinwag_harness::set("cfg/path", "/tmp")]).await.unwrap();
-    env.run("keys cfg/ --format env -o app.env").await.exits(1).assert_stderr("cfg/path");
+    env.run("keys cfg/ --format env --upper -o app.env").await.exits(1).assert_stderr("cfg/path");
     env.run("keys mistyped/ --format env -o app.env").await.exits(1);
     assert_eq!(std::fs::read_to_string(file).unwrap(), "PASSWORD=\"hunter2\"\n");
 }

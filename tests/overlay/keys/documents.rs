@@ -1,40 +1,25 @@
 //! Many keys as one document: JSON objects and `.env` files, out and in.
 
 use chinwag_api::{CellsQuery, WriteOp};
-use chinwag_harness::random::Rng;
-use chinwag_harness::settings::has_programs;
 use chinwag_harness::transcript::assert_transcript;
-use chinwag_harness::{CmdOutput, Daemon, TestEnv, add, del, incr, run_to_exit, set};
+use chinwag_harness::{Daemon, TestEnv, add, incr, set};
 use std::collections::BTreeMap;
 use std::fs;
 
-const SHELLS: [&str; 2] = ["sh", "bash"];
-
 type Values = BTreeMap<String, String>;
 
-fn write_file(env: &TestEnv, name: &str, content: impl AsRef<[u8]>) {
+pub(super) fn write_file(env: &TestEnv, name: &str, content: impl AsRef<[u8]>) {
     fs::write(env.path().join(name), content).unwrap();
 }
 
 /// The registers below `prefix`, without it.
-async fn stored(daemon: &Daemon, prefix: &str) -> Values {
+pub(super) async fn stored(daemon: &Daemon, prefix: &str) -> Values {
     let query = CellsQuery { pattern: Some(prefix.into()), ..CellsQuery::default() };
     let page = daemon.client.cells(&query).await.unwrap();
     assert_eq!(page.next, None);
     let entry =
         |cell: &chinwag_api::Cell| (cell.key[prefix.len()..].into(), cell.content.text().unwrap().into());
     page.cells.iter().map(entry).collect()
-}
-
-/// The values that `shell` has for `variables` after it has read `file`.
-async fn read_in_shell(env: &TestEnv, shell: &str, file: &str, variables: &Values) -> Values {
-    let words: String = variables.keys().map(|variable| format!(" \"${variable}\"")).collect();
-    let mut command = env.command(shell);
-    command.args(["-c", &format!("set -e; . ./{file}; printf '%s\\0'{words}")]);
-    let CmdOutput { code, out, err, .. } = run_to_exit(command).await;
-    assert_eq!((code, err.as_str()), (0, ""), "{shell}");
-    assert!(!env.path().join("ran").exists(), "{shell} has run a value");
-    variables.keys().cloned().zip(out.split('\0').map(str::to_owned)).collect()
 }
 
 #[tokio::test]
@@ -58,12 +43,20 @@ async fn keys_of_each_type_are_printed_as_one_document_or_refused() {
         $ chinwag keys cfg/ --format env
         ! error: cfg/tags does not fit --format env
         !   it is a set, and a variable has one value
-        !   try: --format json
+        !   try: another name, or a key outside this prefix
         ? 1
         $ chinwag del cfg/tags
         ...
-        $ chinwag keys cfg/ --format ENV
-        DB_HOST="a \"\$b\""
+        $ chinwag keys cfg/ --format env
+        DB_HOST='a "$b"'
+        open="true"
+        starts="2"
+        USER_CITY="rome"
+        $ chinwag keys cfg/ --format json --upper
+        ! error: --upper needs --format env
+        ? 2
+        $ chinwag keys cfg/ --format ENV --upper
+        DB_HOST='a "$b"'
         OPEN="true"
         STARTS="2"
         USER_CITY="rome"
@@ -72,7 +65,7 @@ async fn keys_of_each_type_are_printed_as_one_document_or_refused() {
         ! no key matches cfg
         ? 1
         $ chinwag get other cfg/starts other --format env
-        OTHER="1"
+        other="1"
         CFG_STARTS="2"
         $ chinwag get other cfg/starts --format json -o both
         ! wrote both 38 B 2 keys
@@ -104,7 +97,7 @@ async fn a_document_has_the_winner_of_a_conflict_and_names_the_key() {
     env.run("data batch batch").await.exits(0);
 
     let winner = env.run("get cfg/a").await.exits(0).out;
-    for line in ["keys cfg/ --format env", "get cfg/a --format env"] {
+    for line in ["keys cfg/ --format env --upper", "get cfg/a --format env"] {
         let printed = env.run(line).await.exits(0);
         assert!(printed.out.ends_with(&format!("A=\"{winner}\"\n")), "{printed:?}");
         assert_eq!(printed.err, "2 values are in conflict: chinwag get cfg/a --siblings\n");
@@ -149,8 +142,9 @@ async fn a_document_is_imported_only_with_its_format_and_keeps_the_rules_of_an_i
     let [ada] = env.overlay(["ada"]).await;
     write_file(&env, "app.json", "\u{feff}{\r\n  \"db\": {\"host\": \"café\", \"port\": 5432}\r\n}\r\n");
     write_file(&env, "line.json", r#"{"port": 1}"#);
-    write_file(&env, "app.env", "\u{feff}# note\r\n\r\nexport URL=$HOST/café\r\n");
+    write_file(&env, "app.env", "\u{feff}# note\r\n\r\nexport URL='$HOST/café'\r\n");
     write_file(&env, "new.json", r#"{"db": {"port": 1.10}}"#);
+    write_file(&env, "notes.json", "{\n// note\n}");
     write_file(&env, "bad.env", "A=1\nB=\"2\n");
     write_file(&env, "my.env (1).gz", b"\x1f\x8b\x08");
 
@@ -187,6 +181,15 @@ async fn a_document_is_imported_only_with_its_format_and_keeps_the_rules_of_an_i
         1 key imported · [..]
         $ chinwag data import app.json --format json --prefix cfg/
         2 keys imported · [..]
+        not in the file, and unchanged: cfg/URL
+        ! ! nesting and types don't come back, so false returns as "false"; to keep the file as it is: chinwag set KEY - <FILE
+        $ chinwag data import notes.json --format json --prefix cfg/
+        ! error: the input is not a JSON object
+        !   [..]
+        !   JSON has no comments
+        !   nothing was written
+        !   try: chinwag set KEY - <FILE    keeps any file as it is, for `watch KEY --to FILE`
+        ? 2
         $ chinwag data import new.json --format json --prefix cfg/
         ! error: line 1: cfg/db/port already exists
         !   [..]
@@ -195,7 +198,10 @@ async fn a_document_is_imported_only_with_its_format_and_keeps_the_rules_of_an_i
         ? 6
         $ chinwag data import new.json --format json --prefix cfg/ --existing overwrite
         1 key imported (1 overwritten) · [..]
-        the overwritten values: [..]"#;
+        replaced cfg/db/port, which ada wrote [..]
+        undo for the overwritten values: [..]
+        not in the file, and unchanged: cfg/URL and cfg/db/host
+        ! ! nesting and types [..]"#;
     assert_transcript(&env, session).await;
 
     let expected = [("URL", "$HOST/café"), ("db/host", "café"), ("db/port", "1.10")];
@@ -210,121 +216,4 @@ async fn a_batch_may_begin_with_a_byte_order_mark() {
     write_file(&env, "batch", line("a") + &line("b"));
     env.run("data batch batch").await.exits(0);
     assert_eq!(Vec::from_iter(stored(&ada, "cfg/").await.into_keys()), ["a", "b"]);
-}
-
-/// Up to `count_max` random pieces.
-fn random_text(rng: &mut Rng, pieces: &[&str], count_max: u64) -> String {
-    let count = rng.number_below(count_max + 1);
-    (0..count).map(|_| pieces[rng.number_below(pieces.len() as u64) as usize]).collect()
-}
-
-fn random_values(rng: &mut Rng, count: usize) -> Values {
-    const NAME_PIECES: [&str; 12] = ["a", "A", "b", "c", "db", "host", "x1", "y", "/", "_", "-", "."];
-    const ODD_NAME_PIECES: [&str; 8] = ["1", " ", "é", "\"", "$(>ran)", "path", "ld/", "="];
-    #[rustfmt::skip]
-    const VALUE_PIECES: [&str; 26] = [
-        "\"", "'", "\\", "$", "`", "\n", "\r\n", "\r", "\t", " ", "#", " #", "=", "n", "a", "é", "🦀", "\u{1}",
-        "\u{7f}", "\u{feff}", "$HOME", "${A:-b}", "$(>ran)", "`>ran`", "!", "~",
-    ];
-
-    let mut values = Values::new();
-    while values.len() < count {
-        let mut name = random_text(rng, &NAME_PIECES, 4);
-        let mut value = random_text(rng, &VALUE_PIECES, 8);
-        match rng.number_below(20) {
-            0 | 1 => name.insert_str(0, &random_text(rng, &ODD_NAME_PIECES, 1)),
-            2 => value.push('\0'),
-            _ => {}
-        }
-        values.insert(name, value);
-    }
-    values
-}
-
-fn to_variable(name: &str) -> String {
-    name.to_ascii_uppercase().replace(['/', '-', '.'], "_")
-}
-
-/// Whether the documentation lets `--format env` refuse the key `name` of `values`.
-fn may_refuse(name: &str, values: &Values) -> bool {
-    let variable = to_variable(name);
-    let value = &values[name];
-    let is_variable = regex_lite::Regex::new("^[A-Z_][A-Z0-9_]*$").unwrap().is_match(&variable);
-    let is_reserved = ["_", "PATH"].contains(&variable.as_str()) || variable.starts_with("LD_");
-    let collides = values.keys().any(|other| other != name && to_variable(other) == variable);
-    let has_no_quoting = value.contains('\0') || value.contains('`') && value.contains(['\'', '\\']);
-    !is_variable || is_reserved || collides || has_no_quoting
-}
-
-/// Prints the keys below `prefix` as a `.env` file, and deletes each key that is refused. Returns the file
-/// and the deleted names.
-async fn print_without_refused(env: &TestEnv, daemon: &Daemon, prefix: &str) -> (String, Vec<String>) {
-    let mut refused = Vec::new();
-    loop {
-        let printed = env.run(&format!("keys {prefix} --format env")).await;
-        if printed.code == 0 {
-            return (printed.out, refused);
-        }
-        let printed = printed.exits(1);
-        assert_eq!(printed.out, "");
-        let (key, _) = printed.err.strip_prefix("error: ").unwrap().split_once(" does not fit").unwrap();
-        daemon.write(vec![del(key)]).await.unwrap();
-        refused.push(key[prefix.len()..].to_owned());
-    }
-}
-
-#[tokio::test]
-async fn random_keys_arrive_exactly_through_both_formats_and_two_shells_or_are_refused() {
-    if !has_programs(&SHELLS) {
-        return;
-    }
-    let env = TestEnv::new();
-    let [ada] = env.overlay(["ada"]).await;
-    let mut values = random_values(&mut Rng::from_env(), 150);
-    ada.write(values.iter().map(|(name, value)| set(format!("out/{name}"), value)).collect()).await.unwrap();
-
-    let json = env.run("keys out/ --format json").await.exits(0).out;
-    assert_eq!(serde_json::from_str::<Values>(&json).unwrap(), values);
-    write_file(&env, "all.json", json);
-    env.run("data import all.json --format json --prefix json/").await.exits(0);
-    assert_eq!(stored(&ada, "json/").await, values);
-
-    let (file, refused) = print_without_refused(&env, &ada, "out/").await;
-    for name in &refused {
-        assert!(may_refuse(name, &values), "{name:?} = {:?}", values[name]);
-        values.remove(name);
-    }
-    assert!(!refused.is_empty() && values.len() > refused.len(), "{} are refused", refused.len());
-
-    let variables: Values = values.iter().map(|(name, value)| (to_variable(name), value.clone())).collect();
-    assert_eq!(variables.len(), values.len());
-    write_file(&env, "all.env", file);
-    env.run("data import all.env --format env --prefix env/").await.exits(0);
-    assert_eq!(stored(&ada, "env/").await, variables);
-    for shell in SHELLS {
-        assert_eq!(read_in_shell(&env, shell, "all.env", &variables).await, variables, "{shell}");
-    }
-}
-
-#[tokio::test]
-async fn each_variable_of_bash_is_refused_or_holds_its_value() {
-    if !has_programs(&SHELLS) {
-        return;
-    }
-    let env = TestEnv::new();
-    let [ada] = env.overlay(["ada"]).await;
-    let mut list = env.command("bash");
-    list.args(["-c", "true; compgen -v"]);
-    let names = run_to_exit(list).await.exits(0).out;
-    ada.write(names.lines().map(|name| set(format!("out/{name}"), "a[$(>ran)]")).collect()).await.unwrap();
-
-    let (file, refused) = print_without_refused(&env, &ada, "out/").await;
-    assert!(
-        ["PATH", "IFS", "OPTIND", "RANDOM", "BASH"].iter().all(|name| refused.contains(&name.to_string()))
-    );
-    write_file(&env, "all.env", file);
-    let variables = stored(&ada, "out/").await;
-    for shell in SHELLS {
-        assert_eq!(read_in_shell(&env, shell, "all.env", &variables).await, variables, "{shell}");
-    }
 }

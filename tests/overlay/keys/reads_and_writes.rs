@@ -321,7 +321,8 @@ async fn importing_a_field_keeps_the_other_fields() {
         ! 1 line not verified: [..]
         $ chinwag data import value --existing overwrite
         1 key imported (1 overwritten) · on 1 of 1 member after [..]
-        the overwritten values: chinwag data import [..].jsonl --existing overwrite
+        replaced m[a], which [..] wrote [..]
+        undo for the overwritten values: chinwag data import [..].jsonl --existing overwrite
         ! 1 line not verified: [..]
         $ chinwag data import map --existing skip
         0 keys imported · 1 unchanged
@@ -331,7 +332,8 @@ async fn importing_a_field_keeps_the_other_fields() {
         ! 1 line not verified: [..]
         $ chinwag data import other --existing overwrite
         1 key imported (1 overwritten) · on 1 of 1 member after [..]
-        the overwritten values: chinwag data import [..].jsonl --existing overwrite
+        replaced m[n]
+        undo for the overwritten values: chinwag data import [..].jsonl --existing overwrite
         ! 1 line not verified: [..]
         $ chinwag get m
         FIELD  TYPE      VALUE
@@ -359,7 +361,10 @@ async fn importing_a_field_keeps_the_other_fields() {
         ! 1 line not verified: [..]
         $ chinwag data import small --existing overwrite
         3 keys imported (3 overwritten) · on 1 of 1 member after [..]
-        the overwritten values: chinwag data import [..].jsonl --existing overwrite
+        replaced large0[..]
+        replaced large1[..]
+        replaced large2[..]
+        undo for the overwritten values: chinwag data import [..].jsonl --existing overwrite
         ! 3 lines not verified: [..]
         $ chinwag get large2
         on
@@ -454,7 +459,8 @@ async fn invalid_import_line_is_reported_and_aborts_its_batch() {
         ? 6
         $ chinwag data import set --existing overwrite
         1 key imported (1 overwritten) · on 1 of 1 member after [..]
-        the overwritten values: chinwag data import [..].jsonl --existing overwrite
+        replaced a, which [..] wrote [..]
+        undo for the overwritten values: chinwag data import [..].jsonl --existing overwrite
         ! 1 line not verified: [..]
         $ chinwag data export
         {"schema":"chinwag.cell/1","key":"a","kind":"set","elements":["x"],"version":"[..]","lines":1,"checksum":"[..]"}

@@ -108,10 +108,10 @@ async fn a_watch_that_starts_after_the_delete_empties_only_a_file_with_an_earlie
     for (keys, before, after) in [
         ("cfg/token", "old", ""),
         ("cfg/token", "mine", "mine"),
-        ("cfg/ --format env", "TOKEN=\"old\"\n", ""),
-        ("cfg/ --format env", "TOKEN=\"mine\"\n", "TOKEN=\"mine\"\n"),
+        ("cfg/ --format env --upper", "TOKEN=\"old\"\n", ""),
+        ("cfg/ --format env --upper", "TOKEN=\"mine\"\n", "TOKEN=\"mine\"\n"),
         ("cfg/ --format json", "{\n  \"token\": \"new\"\n}\n", "{}\n"),
-        ("mistyped/ --format env", "TOKEN=\"old\"\n", "TOKEN=\"old\"\n"),
+        ("mistyped/ --format env --upper", "TOKEN=\"old\"\n", "TOKEN=\"old\"\n"),
     ] {
         fs::write(env.path().join(".vimrc"), before).unwrap();
         let exit = watch(&env, &format!("watch {keys} --to .vimrc"), "kill $PPID").wait().await.unwrap();
@@ -126,14 +126,17 @@ async fn a_document_follows_its_keys_and_a_refusal_leaves_it_unchanged() {
     let [ada] = env.overlay(["ada"]).await;
     fs::write(env.path().join(".vimrc"), "MINE=1").unwrap();
     ada.write(vec![set("cfg/db/host", "a"), set("cfg/token", "t")]).await.unwrap();
-    let _watch =
-        watch(&env, "watch cfg/ --format env --to .vimrc", ". ./.vimrc; echo \"[$DB_HOST$TOKEN]\" >> runs");
+    let _watch = watch(
+        &env,
+        "watch cfg/ --format env --upper --to .vimrc",
+        ". ./.vimrc; echo \"[$DB_HOST$TOKEN]\" >> runs",
+    );
     wait_for(&env, "said", "wrote .vimrc  22 B  2 keys · sh: exit 0").await;
 
     ada.write(vec![del("cfg/token")]).await.unwrap();
     wait_for(&env, "runs", "[a]").await;
     ada.write(vec![set("cfg/path", "/tmp"), set("cfg/db/host", "b")]).await.unwrap();
-    wait_for(&env, "said", "! cfg/path does not fit --format env: PATH belongs to the shell").await;
+    wait_for(&env, "said", "! cfg/path does not fit --format env: PATH belongs to a shell").await;
     assert_eq!(read(&env, ".vimrc"), "DB_HOST=\"a\"\n");
 
     ada.write(vec![del("cfg/path")]).await.unwrap();

@@ -380,7 +380,9 @@ async fn an_import_refuses_an_edit_that_it_would_not_carry_out() {
         dark
         $ chinwag data import edited --existing overwrite
         2 keys imported (2 overwritten) · on 1 of 1 member after [..]
-        the overwritten values: [..]
+        replaced theme, which [..] wrote [..]
+        replaced allowed
+        undo for the overwritten values: [..]
         ! 2 lines not verified: the checksum is missing, or the line was reformatted
         $ chinwag get allowed
         cleo

@@ -99,7 +99,7 @@ async fn restore_reverts_keys_to_a_snapshot() {
         2 keys would be restored from [..] · 1 unchanged
         $ chinwag data restore latest 'cfg/*'
         2 keys restored from [..] · 1 unchanged
-        the overwritten values: chinwag data import [..]/alpha/replaced-by-restore-[..].jsonl --existing overwrite
+        undo for the overwritten values: chinwag data import [..]/alpha/replaced-by-restore-[..].jsonl --existing overwrite
         $ chinwag keys
         cfg/hosts
         cfg/mail
@@ -113,7 +113,7 @@ async fn restore_reverts_keys_to_a_snapshot() {
         cfg/hosts - "bob" · 1 removed, 1 element · on 1 of 1 member after [..]
         $ chinwag data restore latest cfg/hosts
         1 key restored from [..]
-        the overwritten values: [..]
+        undo for the overwritten values: [..]
         $ chinwag get cfg/hosts
         ada
         bob

@@ -8,9 +8,11 @@ use crate::exit::Abort;
 use crate::input;
 use crate::render::output::Output;
 use crate::render::text;
+use crate::render::time::past_moment;
 use crate::render::value::summary;
 use chinwag_api::{
-    Client, Existing, Exit, Failure, ImportFormat, ImportQuery, Imported, KeyList, Kind, SkipReason,
+    Client, Existing, Exit, Failure, ImportFormat, ImportQuery, Imported, KeyList, Kind, ReplacedKey,
+    SkipReason,
 };
 use chinwag_base::key::printable;
 use chinwag_base::limits::CELL_JSON_BYTES_MAX;
@@ -23,15 +25,17 @@ use std::path::PathBuf;
 /// unknown field is an error, and so is a line without content, such as an empty set.
 ///
 /// With --format the file has plain names and values. The nesting of a JSON object becomes `/`, and a value
-/// that is no string is stored as it is spelled. Variables in a .env file are never expanded. A mistake
-/// anywhere in such a file writes nothing.
+/// that is no string is stored as it is spelled. Nothing in a .env file is expanded, so a reference such as
+/// $NAME outside single quotes is a mistake. A mistake anywhere in such a file writes nothing. The keys below
+/// the prefix that the file lacks are named, and stay.
 ///
 /// Keys are written in batches. A key that already exists is an error, unless --existing says otherwise. The
 /// first error ends the import and names its line, and earlier batches stay written. To continue, run it
 /// again with `--existing skip`, or with `--existing overwrite` if the file has sets or maps of more than 256
 /// values, which may have been written in part.
 ///
-/// Overwritten values are saved first, in a file that can be imported again.
+/// Overwritten values are saved first, in a file that can be imported again. Their keys are named with their
+/// writers, other members' newest writes first.
 ///
 /// A counter counts once, however many members import it. Its key is skipped if the line may include increments
 /// that this member lacks, because they would count twice when they arrive. An export names its increments.
@@ -192,13 +196,24 @@ pub(super) async fn report(
         if done.kept.keys.len() > text::NAMED_MAX {
             done.kept.keys.iter().try_for_each(|key| out.note(&format!("kept: {}", printable(key))))?;
         }
+        // Replacing values is the purpose of a restore, and a dry run has listed its changes.
+        if done.snapshot.is_none() && done.replication.is_some() {
+            print_replaced(out, done)?;
+        }
         if let Some(file) = &done.undo_file {
             let import = out.localize_hint("chinwag data import");
             let file = text::argument(file);
-            out.line(&format!("the overwritten values: {import} {file} --existing overwrite"))?;
+            out.line(&format!("undo for the overwritten values: {import} {file} --existing overwrite"))?;
+        }
+        if !done.not_in_file.is_empty() {
+            out.line(&format!("not in the file, and unchanged: {}", names(&done.not_in_file)))?;
         }
     }
 
+    for note in &done.notes {
+        let note = out.localize_hint(note);
+        out.note(&format!("! {note}"))?;
+    }
     if done.unverified > 0 {
         let lines = text::count(done.unverified, "line");
         out.note(&format!("{lines} not verified: the checksum is missing, or the line was reformatted"))?;
@@ -225,6 +240,21 @@ fn print_changes(out: &mut Output, done: &Imported) -> Result<(), Abort> {
     let unlisted = done.imported.saturating_sub(done.changes.len() as u64);
     if done.replication.is_none() && unlisted > 0 {
         out.line(&format!("and {} more", text::thousands(unlisted)))?;
+    }
+    Ok(())
+}
+
+fn print_replaced(out: &mut Output, done: &Imported) -> Result<(), Abort> {
+    let named = &done.replaced[..done.replaced.len().min(text::NAMED_MAX)];
+    for ReplacedKey { key, written } in named {
+        let write = written.as_ref().map_or_else(String::new, |write| {
+            format!(", which {} wrote {}", printable(&write.origin), past_moment(write.at_unix_ms))
+        });
+        out.line(&format!("replaced {}{write}", printable(key)))?;
+    }
+    let unnamed = done.overwritten.saturating_sub(named.len() as u64);
+    if !named.is_empty() && unnamed > 0 {
+        out.line(&format!("and {} more", text::thousands(unnamed)))?;
     }
     Ok(())
 }

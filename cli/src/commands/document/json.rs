@@ -1,13 +1,14 @@
 //! Formats keys as one flat JSON object, with a line for each key.
 
-use super::{Format, Place};
+use super::Place;
 use chinwag_api::{Cell, Content, Failure, escape_unprintable};
 
-pub(super) fn render<'a>(cells: impl Iterator<Item = (&'a str, &'a Cell)>) -> Result<String, Failure> {
+pub(super) fn render(cells: &[Cell], prefix: &str) -> Result<String, Failure> {
     let mut lines = Vec::new();
-    for (name, cell) in cells {
-        let value = value(&cell.content, &Place::of(cell, Format::Json))?;
-        lines.push(format!("  {}: {value}", string(name)));
+    for cell in cells {
+        let place = Place { target: "--format json", key: &cell.key, field: Vec::new() };
+        let value = value(&cell.content, &place)?;
+        lines.push(format!("  {}: {value}", string(cell.key.trim_prefix(prefix))));
     }
     Ok(if lines.is_empty() { "{}\n".to_owned() } else { format!("{{\n{}\n}}\n", lines.join(",\n")) })
 }

@@ -11,7 +11,9 @@ fn map(name: &str, content: Content) -> Content {
 
 fn render(format: Format, keys: &[(&str, Content)]) -> Result<String, String> {
     let cell = |(name, content): &(&str, Content)| Cell::new(format!("cfg/{name}"), content.clone());
-    format.render(&Vec::from_iter(keys.iter().map(cell)), "cfg/").map_err(|failure| failure.to_string())
+    let layout = Layout::of(Some(format), CaseArg { upper: false }).unwrap().unwrap();
+    let document = layout.render(&Vec::from_iter(keys.iter().map(cell)), "cfg/");
+    document.map(|document| document.text).map_err(|failure| failure.to_string())
 }
 
 #[test]
@@ -38,16 +40,6 @@ fn json_keeps_a_large_counter_a_number_and_escapes_control_characters() {
 }
 
 #[test]
-fn env_quotes_a_value_for_both_a_shell_and_compose() {
-    for (value, quoted) in
-        [("", "\"\""), (r#"\"$'"#, r#""\\\"\$'""#), ("a\nb", "\"a\nb\""), ("`$\"", "'`$\"'")]
-    {
-        let text = render(Format::Env, &[("db.main/max-size", register(value))]).unwrap();
-        assert_eq!(text, format!("DB_MAIN_MAX_SIZE={quoted}\n"));
-    }
-}
-
-#[test]
 fn a_refusal_names_the_key_and_the_reason() {
     let conflict = Content::Conflict { contents: vec![register("a"), Content::Flag { on: true }] };
     let binary_set = Content::Set { elements: vec![vec![0xff].into()] };
@@ -61,11 +53,11 @@ fn a_refusal_names_the_key_and_the_reason() {
         (Format::Env, "a", register("\0"), "cfg/a", "NUL"),
         (Format::Env, "a", register("`'"), "cfg/a", "backtick"),
         (Format::Env, "a", register("`\\"), "cfg/a", "backtick"),
-        (Format::Env, "", register(""), "cfg/", "no name"),
+        (Format::Env, "", register("a"), "cfg/", "no name"),
         (Format::Env, "1st", register(""), "cfg/1st", "1ST is no variable"),
         (Format::Env, "a;b", register(""), "cfg/a;b", "is no variable"),
         (Format::Env, "ß", register(""), "cfg/ß", "is no variable"),
-        (Format::Env, "path", register(""), "cfg/path", "PATH belongs to the shell"),
+        (Format::Env, "PATH", register(""), "cfg/PATH", "PATH belongs to a shell"),
         (Format::Env, "bash-env", register(""), "cfg/bash-env", "BASH_ENV belongs to"),
         (Format::Env, "ld", map("preload", register("")), "cfg/ld[preload]", "LD_PRELOAD belongs to"),
         (

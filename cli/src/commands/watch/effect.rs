@@ -1,6 +1,7 @@
 //! A watch that keeps a file equal to keys, or runs a command.
 //!
-//! It is a service: it waits out every failure, and only a signal or a mistake in its arguments ends it.
+//! It is a service: it waits out every failure, and only a signal, a mistake in its arguments or another
+//! overlay ends it.
 //! A change only wakes the watch, which then reads the current state. So changes may be merged, and a lost
 //! connection loses nothing.
 
@@ -9,7 +10,7 @@ use super::file::{Source, WatchedFile};
 use super::values::ValueHashes;
 use super::{RECONNECT_DELAY, is_away, outage};
 use crate::commands::conflicts;
-use crate::commands::document::Format;
+use crate::commands::document::{CaseArg, Format, Layout};
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::process::{exit_after_signal, listen};
@@ -40,8 +41,10 @@ const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
 pub(super) struct EffectArgs {
     /// Write the key to this file, as `get --output` does; a deleted key empties the file
     ///
-    /// The old file is kept as a hidden copy if it has content that this watch has not written,
-    /// or the value is empty. Of the values that `chinwag history` lists, only the last such copy stays.
+    /// If you have edited the file, the watch saves it in a hidden copy before it writes a new value. It does
+    /// the same before it writes an empty value. Each edit gets its own copy. A file that only has an earlier
+    /// value of the key is saved as .NAME.previous~, and the next such copy replaces that one.
+    ///
     /// While the key is missing, a file is left alone unless this watch has written it, or it has an earlier
     /// value of the key.
     #[arg(long, value_name = "FILE")]
@@ -57,13 +60,19 @@ pub(super) struct EffectArgs {
 }
 
 impl EffectArgs {
-    pub(super) async fn run(self, context: &mut Context, pattern: Option<&str>) -> Result<Exit, Abort> {
+    pub(super) async fn run(
+        self,
+        context: &mut Context,
+        pattern: Option<&str>,
+        case: CaseArg,
+    ) -> Result<Exit, Abort> {
+        let layout = Layout::of(self.format, case)?;
         let watched = match self.to {
             Some(path) if path.as_os_str() == "-" || path.is_dir() => {
                 let failure = Failure::new(Kind::BadRequest, "--to needs a file, not a directory or -");
                 return Err(failure.hint("chinwag watch KEY --to FILE").into());
             }
-            Some(path) => Watched::File(WatchedFile::new(Source::of(pattern, self.format)?, path)),
+            Some(path) => Watched::File(WatchedFile::new(Source::of(pattern, layout)?, path)),
             None => Watched::Keys(WatchedKeys::default()),
         };
 

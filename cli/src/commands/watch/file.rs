@@ -5,7 +5,7 @@
 //! would lose its owner and its mode, and a file that is mounted into a container can't be removed at all.
 
 use crate::commands::conflicts::{self, Conflict};
-use crate::commands::document::{self, Format};
+use crate::commands::document::{self, Document, Layout};
 use crate::commands::get::{describe_write, register};
 use crate::context::Context;
 use crate::destination::{ValueFile, write_failure};
@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 /// The keys that a file follows.
 pub(super) enum Source {
     Key(String),
-    Document { pattern: Option<String>, format: Format },
+    Document { pattern: Option<String>, layout: Layout },
 }
 
 pub(super) struct WatchedFile {
@@ -32,18 +32,29 @@ pub(super) struct WatchedFile {
     has_written: bool,
     /// The conflicts at the last read.
     conflicts: BTreeSet<Conflict>,
+    /// The notes of the document at the last read.
+    notes: Vec<String>,
 }
 
 /// The result of a read.
+#[derive(Default)]
 struct Wanted {
     /// Empty if no key exists.
     cells: Vec<Cell>,
     content: Vec<u8>,
+    notes: Vec<String>,
 }
 
 impl WatchedFile {
     pub(super) fn new(source: Source, path: PathBuf) -> Self {
-        WatchedFile { source, path, content: None, has_written: false, conflicts: BTreeSet::new() }
+        WatchedFile {
+            source,
+            path,
+            content: None,
+            has_written: false,
+            conflicts: BTreeSet::new(),
+            notes: Vec::new(),
+        }
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -65,6 +76,9 @@ impl WatchedFile {
         let known =
             std::mem::replace(&mut self.conflicts, wanted.cells.iter().flat_map(conflicts::of).collect());
         conflicts::note(context, &Vec::from_iter(self.conflicts.difference(&known).cloned()))?;
+        let known = std::mem::replace(&mut self.notes, wanted.notes.clone());
+        let new = self.notes.iter().filter(|note| !known.contains(note));
+        document::note_readers(context, &Vec::from_iter(new.cloned()))?;
 
         let path = &self.path;
         let is_new = self.content.as_ref() != Some(&wanted.content);
@@ -117,9 +131,9 @@ impl WatchedFile {
 impl Source {
     /// # Errors
     /// `bad_request` if `pattern` may match several keys, and there is no format.
-    pub(super) fn of(pattern: Option<&str>, format: Option<Format>) -> Result<Self, Failure> {
-        if let Some(format) = format {
-            return Ok(Source::Document { pattern: pattern.map(str::to_owned), format });
+    pub(super) fn of(pattern: Option<&str>, layout: Option<Layout>) -> Result<Self, Failure> {
+        if let Some(layout) = layout {
+            return Ok(Source::Document { pattern: pattern.map(str::to_owned), layout });
         }
         let pattern = pattern.and_then(|pattern| pattern.parse::<Pattern>().ok());
         match pattern.as_ref().and_then(Pattern::literal) {
@@ -134,18 +148,21 @@ impl Source {
         match self {
             Source::Key(key) => {
                 match client.cell(key, &CellQuery { siblings: true, ..CellQuery::default() }).await {
-                    Ok(cell) => Ok(Wanted { content: register(&cell)?.0.to_vec(), cells: vec![cell] }),
-                    Err(why) if why.kind == Kind::NoSuchKey => {
-                        Ok(Wanted { content: Vec::new(), cells: Vec::new() })
-                    }
+                    Ok(cell) => Ok(Wanted {
+                        content: register(&cell)?.0.to_vec(),
+                        cells: vec![cell],
+                        notes: Vec::new(),
+                    }),
+                    Err(why) if why.kind == Kind::NoSuchKey => Ok(Wanted::default()),
                     Err(why) => Err(why),
                 }
             }
-            Source::Document { pattern, format } => {
+            Source::Document { pattern, layout } => {
                 let query = CellsQuery { pattern: pattern.clone(), ..CellsQuery::default() };
                 let cells = document::read_matching(client, query).await?;
-                let content = format.render(&cells, &document::prefix_of(pattern.as_deref()))?;
-                Ok(Wanted { content: content.into_bytes(), cells })
+                let Document { text, notes } =
+                    layout.render(&cells, &document::prefix_of(pattern.as_deref()))?;
+                Ok(Wanted { content: text.into_bytes(), cells, notes })
             }
         }
     }
@@ -161,7 +178,7 @@ impl Source {
                     .filter_map(|write| write.what.value())
                     .any(|value| value.as_bytes() == content)
             }
-            Source::Document { pattern, format } => {
+            Source::Document { pattern, layout } => {
                 let limit = Some(CHANGES_MAX);
                 let query = KeyChangesQuery { pattern: pattern.clone(), limit, ..KeyChangesQuery::default() };
                 let Ok(history) = client.key_changes(&query).await else { return false };
@@ -172,8 +189,8 @@ impl Source {
                 for change in history.changes.iter().filter(|change| change.field.is_empty()) {
                     let Some(value) = change.write.what.value().or(change.was.as_ref()) else { continue };
                     let register = Content::Register { value: value.clone(), siblings: Vec::new() };
-                    let document = format.render(&[Cell::new(&change.key, register)], &prefix);
-                    known.extend(document.unwrap_or_default().into_bytes());
+                    let document = layout.render(&[Cell::new(&change.key, register)], &prefix);
+                    known.extend(document.map(|document| document.text).unwrap_or_default().into_bytes());
                 }
                 !content.is_empty() && lines(content).is_subset(&lines(&known))
             }

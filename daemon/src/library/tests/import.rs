@@ -3,7 +3,7 @@
 //! An export consists of the cells of the HTTP API, so these tests use its types instead of the library's.
 
 use super::*;
-use crate::ops::data::import::{Import, Record};
+use crate::ops::data::import::{Record, Writer};
 use chinwag_api::{
     Cell, CellsQuery, Content, ImportQuery, Imported, Operation, WriteOp, WriteReply, WriteRequest, export,
     from_json,
@@ -170,13 +170,13 @@ async fn a_key_that_another_client_writes_during_an_import_keeps_that_value() {
     for (existing, key) in [(Existing::Skip, "a"), (Existing::Overwrite, "a"), (Existing::Overwrite, "b")] {
         let query = options(existing);
         let other = format!("{existing:?}/{key}");
-        let mut import = Import::new(ada.state(), &query);
+        let mut import = Writer::without_file(ada.state(), &query);
         let lines = [map(key, [counter("imported", 1)]), register(&other, "v")];
         import.plan(lines.map(|cell| Record { line: 1, cell, skipped: None }).into()).await.unwrap();
         ada.incr(key, 1).field("newer").await.unwrap();
         let newer = ada.get(key).await;
         import.flush().await.unwrap();
-        let done = import.into_reply();
+        let done = import.finish();
         assert_eq!((ada.get(key).await, text(&ada, &other).await.as_deref()), (newer, Some("v")));
         match existing {
             Existing::Skip => assert_eq!(done.kept.keys, [key]),

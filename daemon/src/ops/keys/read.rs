@@ -11,11 +11,11 @@ use chinwag_api::convert::{cell_kind, content, to_api_cell, writes_token};
 use chinwag_api::file::normalize_name;
 use chinwag_api::{
     Bytes, Cell, CellKind, CellQuery, Cells, CellsQuery, Content, Failure, KeyQuery, KeyRow, Keys, KeysQuery,
-    Kind, paths,
+    Kind, LastWrite, paths,
 };
 use chinwag_base::limits::QUERY_STEP_VALUES_MAX;
-use chinwag_base::{Key, ReservedPrefix};
-use chinwag_crdt::{KeyContent, KeyRead, Replica, View};
+use chinwag_base::{Key, ReservedPrefix, Value};
+use chinwag_crdt::{KeyContent, KeyRead, Replica, Sibling, View};
 use chinwag_node::{Node, files};
 use chinwag_os::hints::quote;
 use tokio::task::yield_now;
@@ -31,12 +31,26 @@ pub(crate) async fn find(state: &State, key: &str) -> Result<Option<Cell>, Failu
     engine.query(find).await?
 }
 
-/// Returns the cell of each key or field, as an export has it; `None` where there is no key, or it doesn't
-/// exist.
+/// A key or field that exists.
+pub(in crate::ops) struct Found {
+    /// As an export has it.
+    pub(in crate::ops) cell: Cell,
+    /// The writes to its registers. Other types have no single writer.
+    pub(in crate::ops) writes: Vec<RegisterWrite>,
+}
+
+pub(in crate::ops) struct RegisterWrite {
+    pub(in crate::ops) value: Value,
+    pub(in crate::ops) written: LastWrite,
+    /// Whether this member has made it.
+    pub(in crate::ops) is_own: bool,
+}
+
+/// Reads each key or field; `None` where there is no key, or it doesn't exist.
 pub(in crate::ops) async fn find_all(
     state: &State,
     keys: Vec<Option<Key>>,
-) -> Result<Vec<Option<Cell>>, Failure> {
+) -> Result<Vec<Option<Found>>, Failure> {
     let engine = state.read_engine().await?;
     let mut keys = keys.into_iter();
     let mut cells = Vec::new();
@@ -56,8 +70,10 @@ pub(in crate::ops) async fn find_all(
                 let found = replica.get(&key);
                 values += replica.skipped_values(&key) + found.as_ref().map_or(0, KeyContent::values);
                 let includes = replica.increments(&key).as_ref().map(writes_token);
-                cells
-                    .push(found.map(|read| Cell { includes, ..to_cell(replica, names, &key, &read, false) }));
+                cells.push(found.map(|read| Found {
+                    cell: Cell { includes, ..to_cell(replica, names, &key, &read, false) },
+                    writes: register_writes(replica, names, &read),
+                }));
             }
             Ok::<_, Failure>((keys, cells))
         };
@@ -66,6 +82,21 @@ pub(in crate::ops) async fn find_all(
         yield_now().await;
     }
     Ok(cells)
+}
+
+fn register_writes(replica: &Replica, names: &Names, content: &KeyContent) -> Vec<RegisterWrite> {
+    let describe = |Sibling { value, dot, hlc, .. }: &Sibling| RegisterWrite {
+        value: value.clone(),
+        written: LastWrite { origin: names.label(&dot.replica.node), at_unix_ms: hlc.millis() },
+        is_own: dot.replica.node == replica.me().node,
+    };
+    let within = |content| register_writes(replica, names, content);
+    match content {
+        KeyContent::Register { siblings, .. } => siblings.iter().map(describe).collect(),
+        KeyContent::Map(fields) => fields.values().flat_map(within).collect(),
+        KeyContent::Conflict(types) => types.iter().flat_map(within).collect(),
+        KeyContent::Counter { .. } | KeyContent::Set(_) | KeyContent::Flag => Vec::new(),
+    }
 }
 
 /// Checks that no state transfer is arriving, for a client that takes a missing key for a deleted one.

@@ -45,19 +45,40 @@ pub(crate) async fn write(state: &State, mut batch: Batch) -> Result<WriteReply,
     };
     let (written, undo_file) = written.map_err(|failure| requested.locate(failure))?;
 
-    Ok(WriteReply {
+    let results =
+        requested.into_results(&written.outcomes, replaced::describe(state, &written.outcomes).await);
+    let met = written.met && (wait == Wait::Local || behind.is_empty());
+    Ok(WriteReply { met, results, undo_file, inconclusive, behind, ..holders_reply(state, written).await })
+}
+
+/// Waits until the members in `wait` have all writes that this daemon has.
+///
+/// # Errors
+/// If a write would be refused. A wait that times out is not an error: see [`WriteReply::met`].
+pub(crate) async fn wait_for_holders(
+    state: &State,
+    wait: Option<chinwag_api::Wait>,
+    timeout: Option<Duration>,
+) -> Result<WriteReply, Failure> {
+    let written =
+        commit(state, vec![no_change()], wait.map_or(Ok(Wait::Local), batch::wait_of)?, timeout).await?;
+    Ok(holders_reply(state, written).await)
+}
+
+/// The part of a write's reply that says which members have it.
+async fn holders_reply(state: &State, written: Written) -> WriteReply {
+    WriteReply {
         token: write_token(&written.token),
         holders: written.holders as u64,
         of: written.of as u64,
-        met: written.met && (wait == Wait::Local || behind.is_empty()),
+        met: written.met,
         lacking: summarize_members(state, written.lacking).await,
         after_ms: written.after.as_secs_f64() * 1_000.0,
-        results: requested
-            .into_results(&written.outcomes, replaced::describe(state, &written.outcomes).await),
-        undo_file,
-        inconclusive,
-        behind,
-    })
+        results: Vec::new(),
+        undo_file: None,
+        inconclusive: false,
+        behind: Vec::new(),
+    }
 }
 
 /// Like [`write()`], for the daemon's own writes, which may have a [`ReservedPrefix`].

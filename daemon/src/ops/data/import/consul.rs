@@ -1,7 +1,7 @@
 //! Reads the output of `consul kv export`, or of Consul's `GET /v1/kv/?recurse`: a JSON array of pairs, each
 //! with a key and its value in base64. The HTTP API writes the fields' names with capitals.
 
-use super::Record;
+use super::record::Record;
 use chinwag_api::{Base64, Cell, Content, Failure, Kind, SkipReason, json};
 use chinwag_base::Key;
 use chinwag_base::limits::VALUE_BYTES_MAX;

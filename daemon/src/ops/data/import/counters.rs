@@ -8,7 +8,7 @@
 //! written only if all members are in sync, because no earlier increment can arrive then. That covers
 //! hand-written lines, and exports of another overlay.
 
-use super::Record;
+use super::record::Record;
 use crate::engine::State;
 use crate::ops::keys::{reader, token};
 use crate::ops::monitoring::convergence;

@@ -3,18 +3,20 @@
 //! A person wrote such a file, and can correct it. So a name or a value that can't be stored refuses the
 //! whole file, while an export skips it.
 
-mod env;
 mod json;
+mod outline;
 #[cfg(test)]
 mod tests;
 
-use super::Record;
+pub(super) use outline::Outline;
+
+use super::record::Record;
 use crate::ops::keys::key::parse_key;
+use chinwag_api::dotenv::{self, Source, Variable, WHOLE_FILE_HINT};
 use chinwag_api::lines::at_line;
 use chinwag_api::{Cell, Content, Failure, ImportFormat, ImportQuery, Kind, text_file};
+use chinwag_base::ReservedPrefix;
 use chinwag_base::limits::VALUE_BYTES_MAX;
-use chinwag_base::{Digest, ReservedPrefix};
-use std::collections::HashMap;
 
 /// How to read a document.
 #[derive(Clone)]
@@ -67,36 +69,43 @@ impl Document {
         bytes: &[u8],
         values_max: usize,
         take: &mut dyn FnMut(Record) -> bool,
-    ) -> Result<(), Failure> {
-        // With a long prefix or deep nesting, the keys would take far more memory than the file.
-        let mut lines_by_digest = HashMap::new();
+    ) -> Result<Outline, Failure> {
+        let mut outline = Outline::new(&self.prefix);
         let mut is_taking = true;
         let mut take_entry = |entry: Entry<'_>| {
             let line = entry.line;
             let cell = self.to_cell(entry).map_err(|failure| at_line(line, failure))?;
-            let digest = Digest::of("chinwag import", cell.key.as_bytes());
-            if let Some(first) = lines_by_digest.insert(digest, line) {
+            if let Some(first) = outline.add_key(&cell.key, line) {
                 return Err(mistake(line, format!("{} is set twice, first in line {first}", cell.key)));
-            }
-            if lines_by_digest.len() > values_max {
-                return Err(too_many_failure(values_max));
             }
             is_taking = is_taking && take(Record { line, cell, skipped: None });
             Ok(())
         };
-        self.parse(bytes, values_max, &mut take_entry).map_err(|failure| failure.because(NOTHING_WRITTEN))
+        let parsed = self.parse(bytes, values_max, &mut take_entry);
+        let (notes, writer) = parsed.map_err(|failure| failure.because(NOTHING_WRITTEN))?;
+        Ok(outline.with_findings(notes, writer))
     }
 
+    /// Returns the notes on the document, and for a `.env` file the writer that has checked its variables.
     #[warn(clippy::wildcard_enum_match_arm)]
-    fn parse(&self, bytes: &[u8], values_max: usize, take: &mut TakeEntry<'_>) -> Result<(), Failure> {
+    fn parse(
+        &self,
+        bytes: &[u8],
+        values_max: usize,
+        take: &mut TakeEntry<'_>,
+    ) -> Result<(Vec<String>, Option<dotenv::Writer>), Failure> {
         let text = text_file::decode(bytes).map_err(|why| Failure::new(Kind::BadRequest, why))?;
         if text.contains('\0') {
             return Err(Failure::new(Kind::BadRequest, "the input is not UTF-8 text")
                 .because("it has a NUL byte, as UTF-16 and binary files do"));
         }
         match self.format {
-            ImportFormat::Json => json::parse(text, values_max, take),
-            ImportFormat::Env => env::parse(text, take),
+            ImportFormat::Json => Ok((json::parse(text, values_max, take)?, None)),
+            ImportFormat::Env => {
+                let mut writer = dotenv::Writer::default();
+                let notes = parse_env(text, values_max, &mut writer, take)?;
+                Ok((notes, Some(writer)))
+            }
             _ => Err(Failure::new(Kind::BadRequest, "this daemon can't read that format")),
         }
     }
@@ -117,15 +126,34 @@ impl Document {
     }
 }
 
+/// Accepts only the variables that `writer` can write again. Returns the notes of both directions.
+fn parse_env(
+    text: &str,
+    values_max: usize,
+    writer: &mut dotenv::Writer,
+    take: &mut TakeEntry<'_>,
+) -> Result<Vec<String>, Failure> {
+    let mut notes = dotenv::parse(text, values_max, &mut |line, name, value| {
+        let variable =
+            Variable { name: name.to_owned(), value: value.as_bytes().into(), source: Source::Line(line) };
+        writer
+            .line(&variable)
+            .map_err(|unfit| unfit_failure(line, name).because(unfit.reason.to_string()))?;
+        take(Entry { line, name, value })
+    })?;
+    notes.extend(writer.notes());
+    Ok(notes)
+}
+
+fn unfit_failure(line: u64, what: &str) -> Failure {
+    mistake(line, format!("{what} does not fit a .env file of these keys")).hint(WHOLE_FILE_HINT)
+}
+
 const NOTHING_WRITTEN: &str = "nothing was written";
 
 /// The error for a file of more than `size`.
 pub(super) fn too_large_failure(size: &str) -> Failure {
     limit_failure(size).because(NOTHING_WRITTEN)
-}
-
-fn too_many_failure(values_max: usize) -> Failure {
-    limit_failure(&format!("{values_max} values"))
 }
 
 fn limit_failure(limit: &str) -> Failure {
@@ -135,8 +163,4 @@ fn limit_failure(limit: &str) -> Failure {
 
 fn mistake(line: u64, message: impl Into<String>) -> Failure {
     at_line(line, Failure::new(Kind::BadRequest, message))
-}
-
-fn count_line_breaks(text: &str) -> u64 {
-    text.bytes().filter(|byte| *byte == b'\n').count() as u64
 }

@@ -125,7 +125,7 @@ fn as_object(value: &RawValue) -> Option<Object<'_>> {
 /// # Errors
 /// `bad_request` if no write can give a key this content.
 pub(super) fn check_edited(cell: &Cell) -> Result<(), Failure> {
-    let name = super::name_of(cell);
+    let name = super::report::name_of(cell);
     let name = printable(&name);
     let failure = if is_empty(&cell.content) {
         Failure::new(Kind::BadRequest, format!("{name} has no content"))

@@ -33,6 +33,12 @@ pub(super) struct Omitted {
     pub(super) skipped: BTreeSet<SkipReason>,
 }
 
+impl From<SkipReason> for Omitted {
+    fn from(reason: SkipReason) -> Self {
+        Omitted { expired: 0, skipped: [reason].into() }
+    }
+}
+
 /// A field path (empty for the key itself) with one of its types.
 /// A field sorts directly before its subfields.
 type TypedField = (Vec<String>, CellKind);

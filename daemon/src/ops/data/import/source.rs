@@ -3,8 +3,9 @@
 //! The file is read twice, first to verify it and then in pages. So a damaged file writes nothing, and a
 //! large one takes little memory. For that, a body is copied to the disk.
 
-use super::document::{self, Document};
-use super::{Record, consul, line};
+use super::document::{self, Document, Outline};
+use super::record::Record;
+use super::{consul, line};
 use bytes::Bytes;
 use chinwag_api::export::{Damage, Verifier};
 use chinwag_api::lines::{Line, Lines, at_line, read_failure, too_long_failure};
@@ -166,21 +167,14 @@ pub(super) fn read(
     options: &ReadOptions,
     take: &mut dyn FnMut(Record) -> bool,
 ) -> Result<u64, Failure> {
+    if let Some(document) = &options.document {
+        return read_document(file, document, options.limits, take).map(|_| 0);
+    }
     let LineLimits { bytes_max, values_max, .. } = options.limits;
     let failed = |error| read_failure(INPUT, &error);
 
     // A file that was named by mistake may be large, so these checks keep none of it in memory.
     let mut input = open(file, bytes_max)?.into_input();
-    if let Some(document) = &options.document {
-        if file.metadata().map_err(failed)?.len() > bytes_max as u64 {
-            return Err(document::too_large_failure(&human::size(bytes_max as u64)));
-        }
-        let mut text = Vec::new();
-        input.read_to_end(&mut text).map_err(failed)?;
-        document.read(&text, values_max, take)?;
-        return Ok(0);
-    }
-
     let start = input.fill_buf().map_err(failed)?;
     match start.trim_ascii_start().first() {
         Some(b'{') | None => {}
@@ -208,6 +202,23 @@ pub(super) fn read(
     check_line_lengths(input, bytes_max)?;
 
     read_lines(open(file, bytes_max)?, options, take)
+}
+
+/// Like [`read`], for a document.
+pub(super) fn read_document(
+    file: &File,
+    document: &Document,
+    limits: LineLimits,
+    take: &mut dyn FnMut(Record) -> bool,
+) -> Result<Outline, Failure> {
+    let failed = |error| read_failure(INPUT, &error);
+    let mut input = open(file, limits.bytes_max)?.into_input();
+    if file.metadata().map_err(failed)?.len() > limits.bytes_max as u64 {
+        return Err(document::too_large_failure(&human::size(limits.bytes_max as u64)));
+    }
+    let mut text = Vec::new();
+    input.read_to_end(&mut text).map_err(failed)?;
+    document.read(&text, limits.values_max, take)
 }
 
 fn open(mut file: &File, line_bytes_max: usize) -> Result<Lines<BufReader<&File>>, Failure> {

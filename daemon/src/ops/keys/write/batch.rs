@@ -60,11 +60,6 @@ impl Batch {
         &self.ops
     }
 
-    /// Lets the batch skip its barrier, because its result doesn't depend on missed writes.
-    pub(crate) fn without_barrier(self) -> Self {
-        Batch { behind: Some(Vec::new()), ..self }
-    }
-
     /// Whether the batch has a condition or a removal, and hasn't passed its barrier yet.
     pub(crate) fn needs_barrier(&self) -> bool {
         let is_removal =
@@ -196,7 +191,7 @@ fn if_present(removal: Op) -> Op {
     Op::IfPresent { op: Box::new(removal) }
 }
 
-fn wait_of(wait: chinwag_api::Wait) -> Result<Wait, Failure> {
+pub(super) fn wait_of(wait: chinwag_api::Wait) -> Result<Wait, Failure> {
     #[warn(clippy::wildcard_enum_match_arm)]
     match wait {
         chinwag_api::Wait::Members(n) => Ok(Wait::Count(n as usize)),

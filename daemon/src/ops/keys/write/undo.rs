@@ -45,7 +45,8 @@ pub(super) async fn commit(
 
     let mut contended = 0;
     for _ in 0..ATTEMPTS_MAX {
-        let cells = read::find_all(state, deletions.keys().cloned().map(Some).collect()).await?;
+        let found = read::find_all(state, deletions.keys().cloned().map(Some).collect()).await?;
+        let cells = found.into_iter().map(|found| found.map(|found| found.cell)).collect();
         let DeleteAttempt { guarded, saved, is_one_type, retried } = plan_attempt(&ops, &deletions, cells);
 
         let mut file = None;

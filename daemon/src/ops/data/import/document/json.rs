@@ -2,7 +2,8 @@
 //!
 //! A value that is no string is taken as it is spelled, so `1.10` and a number of 30 digits stay exact.
 
-use super::{Entry, TakeEntry, count_line_breaks, mistake, too_many_failure};
+use super::{Entry, TakeEntry, limit_failure, mistake};
+use chinwag_api::dotenv::WHOLE_FILE_HINT;
 use chinwag_api::{Failure, Kind, json};
 use chinwag_base::limits::KEY_BYTES_MAX;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
@@ -13,8 +14,10 @@ use std::fmt;
 const DEPTH_MAX: usize = 32;
 /// The start of each line of chinwag's exports.
 const EXPORT_START: &str = r#"{"schema":"chinwag.cell/"#;
+const LOSS_NOTE: &str = "nesting and types don't come back, so false returns as \"false\"; to keep the file as it is: chinwag set KEY - <FILE";
 
-pub(super) fn parse(text: &str, values_max: usize, take: &mut TakeEntry<'_>) -> Result<(), Failure> {
+/// Returns a note if `keys --format json` would not give the same object again.
+pub(super) fn parse(text: &str, values_max: usize, take: &mut TakeEntry<'_>) -> Result<Vec<String>, Failure> {
     let start = text.trim_ascii_start();
     if start.starts_with(EXPORT_START) {
         return Err(
@@ -26,14 +29,16 @@ pub(super) fn parse(text: &str, values_max: usize, take: &mut TakeEntry<'_>) -> 
         return Err(not_an_object("it is a list").hint(hint));
     }
     if json::count_values(text.as_bytes()) > values_max {
-        return Err(too_many_failure(values_max));
+        return Err(limit_failure(&format!("{values_max} values")));
     }
 
     let object: &RawValue = serde_json::from_str(text).map_err(|error| syntax_failure(text, &error))?;
     if !object.get().starts_with('{') {
         return Err(not_an_object("it is a single value"));
     }
-    Walk { text, counted: 0, line: 1, take }.object(object, "", 1)
+    let mut walk = Walk { text, counted: 0, line: 1, has_only_strings: true, take };
+    walk.object(object, "", 1)?;
+    Ok(if walk.has_only_strings { Vec::new() } else { vec![LOSS_NOTE.to_owned()] })
 }
 
 fn not_an_object(why: impl Into<String>) -> Failure {
@@ -50,7 +55,7 @@ fn syntax_failure(text: &str, error: &serde_json::Error) -> Failure {
     // The parser names what it has expected, which doesn't explain these habits from other formats.
     match from.as_bytes().first() {
         _ if !error.is_syntax() => failure,
-        Some(b'/' | b'#') => failure.because("JSON has no comments"),
+        Some(b'/' | b'#') => failure.because("JSON has no comments").hint(WHOLE_FILE_HINT),
         Some(b'}' | b']') if follows_comma => failure.because("JSON has no comma after the last value"),
         Some(b'\'') => failure.because("JSON has only double quotes"),
         Some(b'`') => failure.because("remove the code fence of Markdown"),
@@ -67,6 +72,7 @@ struct Walk<'a, 'b> {
     /// The offset up to which lines are counted, and the line at that offset.
     counted: usize,
     line: u64,
+    has_only_strings: bool,
     take: &'a mut TakeEntry<'b>,
 }
 
@@ -87,6 +93,7 @@ impl Walk<'_, '_> {
             }
             let name = format!("{path}{name}");
             let spelled = value.get();
+            self.has_only_strings &= spelled.starts_with('"');
             if has_members(spelled) {
                 self.object(value, &format!("{name}/"), depth + 1)?;
                 continue;
@@ -107,7 +114,7 @@ impl Walk<'_, '_> {
     fn line_of(&mut self, value: &RawValue) -> u64 {
         let place = self.text.substr_range(value.get());
         let offset = place.expect("a place, because the value is a part of the text").start;
-        self.line += count_line_breaks(&self.text[self.counted..offset]);
+        self.line += self.text[self.counted..offset].matches('\n').count() as u64;
         self.counted = offset;
         self.line
     }

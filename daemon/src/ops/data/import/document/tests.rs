@@ -23,30 +23,6 @@ fn assert_refused(format: ImportFormat, text: impl AsRef<[u8]>, reason: &str) {
 }
 
 #[test]
-fn each_spelling_of_a_variable_has_its_value() {
-    for (text, value) in [
-        ("A=b", "b"),
-        ("  export\tA = b c \n", "b c"),
-        ("A=", ""),
-        ("A= # none", ""),
-        ("A=#fff # white", "#fff"),
-        ("A=http://h/?a=b#c", "http://h/?a=b#c"),
-        (r"A=C:\new\it's", r"C:\new\it's"),
-        ("A=$HOME ${B:-c} $(d) `e`", "$HOME ${B:-c} $(d) `e`"),
-        (r#"A=' $B \n " # ' # note"#, r#" $B \n " # "#),
-        (r#"A="$B \$ \` \" \\n \n\r\t \d ' #""#, "$B $ ` \" \\n \n\r\t \\d ' #"),
-        ("A=\"é\n\n# b\"\n", "é\n\n# b"),
-        ("A=\"a\r\nb\"\n", "a\r\nb"),
-    ] {
-        assert_eq!(read(Env, text), Ok(vec![format!("1 A={value}")]), "{text}");
-    }
-    assert_eq!(
-        read(Env, "export=1\nexports=2\na.b-c=3").unwrap(),
-        ["1 export=1", "2 exports=2", "3 a.b-c=3"]
-    );
-}
-
-#[test]
 fn a_file_from_windows_is_read_like_the_clean_one() {
     let env = "# note\nA='x\ny'\n\nB=é\n";
     let json = "{\n\"a\": [1,\n2],\n\n\"b\": \"é\"}\n";
@@ -65,14 +41,8 @@ fn a_file_from_windows_is_read_like_the_clean_one() {
 fn a_mistake_in_an_env_file_is_named_without_the_value() {
     for (text, reason) in [
         ("A=1\nhunter2\nB=2", "line 2: NAME=VALUE is expected"),
-        ("A: hunter2", "has no `=`"),
-        ("set A=hunter2", "a name of letters"),
-        ("=hunter2", "a name of letters"),
-        ("A=\"hunter2", "line 1: the value of A has no closing quote"),
-        ("A='hunter2\nB='b'", "line 1: text follows the closing quote of A"),
-        ("A=1\n\nA=hunter2", "line 3: A is set twice, first in line 1"),
-        ("A=hunter2\rB=2\r", "CR alone"),
-        ("# note\rB=2\r", "CR alone"),
+        ("A=1\nPS4=hunter2", "line 2: PS4 does not fit a .env file"),
+        ("A='`\\hunter2'", "a backtick beside"),
         ("A\0=\0", "NUL byte"),
     ] {
         assert_refused(Env, text, reason);
@@ -94,6 +64,14 @@ fn nesting_becomes_slashes_and_other_values_keep_their_spelling() {
         "2 empty={ }",
     ];
     assert_eq!(read(Json, text).unwrap(), expected);
+}
+
+#[test]
+fn only_an_object_with_nesting_or_types_has_a_note() {
+    for (text, notes) in [(r#"{"a/b": "1"}"#, 0), (r#"{"a": {"b": "1"}}"#, 1), (r#"{"a": false, "b": 1}"#, 1)]
+    {
+        assert_eq!(json::parse(text, VALUES_MAX, &mut |_| Ok(())).unwrap().len(), notes, "{text}");
+    }
 }
 
 #[test]
