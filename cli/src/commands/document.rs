@@ -55,7 +55,7 @@ pub(super) enum Layout {
     Env(Case),
 }
 
-pub(super) struct Document {
+pub(super) struct RenderedDocument {
     pub(super) text: String,
     /// Sentences on the keys that some readers won't get exactly.
     pub(super) notes: Vec<String>,
@@ -77,9 +77,9 @@ impl Layout {
     ///
     /// # Errors
     /// `check_failed` for the first key that this format can't hold.
-    pub(super) fn render(self, cells: &[Cell], prefix: &str) -> Result<Document, Failure> {
+    pub(super) fn render(self, cells: &[Cell], prefix: &str) -> Result<RenderedDocument, Failure> {
         match self {
-            Layout::Json => Ok(Document { text: json::render(cells, prefix)?, notes: Vec::new() }),
+            Layout::Json => Ok(RenderedDocument { text: json::render(cells, prefix)?, notes: Vec::new() }),
             Layout::Env(case) => env::render(cells, prefix, case),
         }
     }

@@ -43,7 +43,7 @@ async fn keys_of_each_type_are_printed_as_one_document_or_refused() {
         $ chinwag keys cfg/ --format env
         ! error: cfg/tags does not fit --format env
         !   it is a set, and a variable has one value
-        !   try: another name, or a key outside this prefix
+        !   try: a key outside this prefix
         ? 1
         $ chinwag del cfg/tags
         ...

@@ -1,10 +1,10 @@
 //! Formats keys as the lines of a `.env` file. [`dotenv`] has the rules.
 
-use super::{Document, Place};
+use super::{Place, RenderedDocument};
 use chinwag_api::dotenv::{self, Case, Reason, Source, Unfit};
 use chinwag_api::{Cell, Failure, Kind};
 
-pub(super) fn render(cells: &[Cell], prefix: &str, case: Case) -> Result<Document, Failure> {
+pub(super) fn render(cells: &[Cell], prefix: &str, case: Case) -> Result<RenderedDocument, Failure> {
     let refuse = |unfit| refusal(unfit, "--format env");
     let mut writer = dotenv::Writer::default();
     let mut text = String::new();
@@ -13,7 +13,7 @@ pub(super) fn render(cells: &[Cell], prefix: &str, case: Case) -> Result<Documen
             text += &writer.line(&variable).map_err(refuse)?;
         }
     }
-    Ok(Document { text, notes: writer.notes() })
+    Ok(RenderedDocument { text, notes: writer.notes() })
 }
 
 /// The error for a key that doesn't fit `target`.
@@ -27,6 +27,8 @@ pub(crate) fn refusal(unfit: Unfit, target: &'static str) -> Failure {
         Reason::Backtick | Reason::FurtherVariables | Reason::EscapeInLocale(_) => {
             place.refusal(reason.to_string()).hint("chinwag run PREFIX -- COMMAND    needs no quotes")
         }
+        // Another name would not help these.
+        Reason::Kind(_) | Reason::Nul => place.refusal(reason.to_string()).hint("a key outside this prefix"),
         _ => place.refusal(reason.to_string()).hint("another name, or a key outside this prefix"),
     }
 }

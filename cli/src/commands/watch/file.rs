@@ -5,7 +5,7 @@
 //! would lose its owner and its mode, and a file that is mounted into a container can't be removed at all.
 
 use crate::commands::conflicts::{self, Conflict};
-use crate::commands::document::{self, Document, Layout};
+use crate::commands::document::{self, Layout, RenderedDocument};
 use crate::commands::get::{describe_write, register};
 use crate::context::Context;
 use crate::destination::{ValueFile, write_failure};
@@ -160,7 +160,7 @@ impl Source {
             Source::Document { pattern, layout } => {
                 let query = CellsQuery { pattern: pattern.clone(), ..CellsQuery::default() };
                 let cells = document::read_matching(client, query).await?;
-                let Document { text, notes } =
+                let RenderedDocument { text, notes } =
                     layout.render(&cells, &document::prefix_of(pattern.as_deref()))?;
                 Ok(Wanted { content: text.into_bytes(), cells, notes })
             }

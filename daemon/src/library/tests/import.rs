@@ -3,7 +3,7 @@
 //! An export consists of the cells of the HTTP API, so these tests use its types instead of the library's.
 
 use super::*;
-use crate::ops::data::import::{Record, Writer};
+use crate::ops::data::import::{ImportWriter, Record};
 use chinwag_api::{
     Cell, CellsQuery, Content, ImportQuery, Imported, Operation, WriteOp, WriteReply, WriteRequest, export,
     from_json,
@@ -170,7 +170,7 @@ async fn a_key_that_another_client_writes_during_an_import_keeps_that_value() {
     for (existing, key) in [(Existing::Skip, "a"), (Existing::Overwrite, "a"), (Existing::Overwrite, "b")] {
         let query = options(existing);
         let other = format!("{existing:?}/{key}");
-        let mut import = Writer::without_file(ada.state(), &query);
+        let mut import = ImportWriter::without_file(ada.state(), &query);
         let lines = [map(key, [counter("imported", 1)]), register(&other, "v")];
         import.plan(lines.map(|cell| Record { line: 1, cell, skipped: None }).into()).await.unwrap();
         ada.incr(key, 1).field("newer").await.unwrap();

@@ -21,7 +21,7 @@ mod source;
 mod writer;
 
 #[cfg(test)]
-pub(crate) use {record::Record, writer::Writer};
+pub(crate) use {record::Record, writer::ImportWriter};
 
 use super::snapshots;
 use crate::engine::State;
@@ -94,7 +94,7 @@ pub(crate) async fn import(
 
     // This member has had the increments of an undo file, and those of unsent keys will never arrive.
     let counters = Counters::new(query.counters || is_own);
-    let mut writer = writer::Writer::new(state, &query, counters, done);
+    let mut writer = writer::ImportWriter::new(state, &query, counters, done);
     let written = write_pages(&mut writer, file.clone(), options, patterns).await;
     let mut done = writer.finish();
     let survey = written.map_err(|failure| report::with_progress(failure, &query, &done))?;
@@ -138,7 +138,7 @@ async fn open(
 
 /// Writes one page of the file while another thread reads the next.
 async fn write_pages(
-    writer: &mut writer::Writer<'_>,
+    writer: &mut writer::ImportWriter<'_>,
     file: Arc<File>,
     options: ReadOptions,
     patterns: Vec<Pattern>,

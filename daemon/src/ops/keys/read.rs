@@ -32,7 +32,7 @@ pub(crate) async fn find(state: &State, key: &str) -> Result<Option<Cell>, Failu
 }
 
 /// A key or field that exists.
-pub(in crate::ops) struct Found {
+pub(in crate::ops) struct FoundCell {
     /// As an export has it.
     pub(in crate::ops) cell: Cell,
     /// The writes to its registers. Other types have no single writer.
@@ -50,7 +50,7 @@ pub(in crate::ops) struct RegisterWrite {
 pub(in crate::ops) async fn find_all(
     state: &State,
     keys: Vec<Option<Key>>,
-) -> Result<Vec<Option<Found>>, Failure> {
+) -> Result<Vec<Option<FoundCell>>, Failure> {
     let engine = state.read_engine().await?;
     let mut keys = keys.into_iter();
     let mut cells = Vec::new();
@@ -70,7 +70,7 @@ pub(in crate::ops) async fn find_all(
                 let found = replica.get(&key);
                 values += replica.skipped_values(&key) + found.as_ref().map_or(0, KeyContent::values);
                 let includes = replica.increments(&key).as_ref().map(writes_token);
-                cells.push(found.map(|read| Found {
+                cells.push(found.map(|read| FoundCell {
                     cell: Cell { includes, ..to_cell(replica, names, &key, &read, false) },
                     writes: register_writes(replica, names, &read),
                 }));

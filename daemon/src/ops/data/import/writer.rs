@@ -8,7 +8,7 @@ use super::report::{Report, exists_failure, name_of};
 use crate::engine::State;
 use crate::ops::data::undo::{self, UndoTarget};
 use crate::ops::keys::key::parse_field;
-use crate::ops::keys::read::{self, Found};
+use crate::ops::keys::read::{self, FoundCell};
 use crate::ops::keys::write::{self, Batch};
 use chinwag_api::lines::at_line;
 use chinwag_api::{
@@ -17,7 +17,7 @@ use chinwag_api::{
 use chinwag_os::clock;
 
 /// An import in progress.
-pub(crate) struct Writer<'a> {
+pub(crate) struct ImportWriter<'a> {
     state: &'a State,
     query: &'a ImportQuery,
     counters: Counters,
@@ -31,20 +31,20 @@ struct KeyWrite {
     line: u64,
     name: String,
     /// The content that the writes replace.
-    overwritten: Option<Found>,
+    overwritten: Option<FoundCell>,
     guard: Operation,
     plan: Plan,
 }
 
-impl<'a> Writer<'a> {
+impl<'a> ImportWriter<'a> {
     /// `done` has what is known of the reply already.
     pub(super) fn new(state: &'a State, query: &'a ImportQuery, counters: Counters, done: Imported) -> Self {
-        Writer { state, query, counters, batch: Vec::new(), report: Report::new(done) }
+        ImportWriter { state, query, counters, batch: Vec::new(), report: Report::new(done) }
     }
 
     #[cfg(test)]
     pub(crate) fn without_file(state: &'a State, query: &'a ImportQuery) -> Self {
-        Writer::new(state, query, Counters::new(query.counters), Imported::default())
+        ImportWriter::new(state, query, Counters::new(query.counters), Imported::default())
     }
 
     /// Reads the page's keys, and adds their writes to the batch. A full batch is written.
@@ -83,7 +83,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Lists the change of a dry run, or fails as the guard of its write would.
-    fn predict(&mut self, record: &Record, found: Option<&Found>, name: &str) -> Result<(), Failure> {
+    fn predict(&mut self, record: &Record, found: Option<&FoundCell>, name: &str) -> Result<(), Failure> {
         if self.query.existing == Existing::Fail && found.is_some() {
             return Err(exists_failure(record.line, name));
         }
