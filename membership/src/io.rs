@@ -47,6 +47,8 @@ pub enum Input {
     Disconnected { peer: NodeId, reason: DisconnectCause },
     /// A dial requested by [`Output::Dial`] failed.
     DialFailed { peer: NodeId, why: DialFailure },
+    /// A dial requested by [`Output::DialThrough`] has had no answer from this relay, not even a refusal.
+    CircuitTimedOut { peer: NodeId, relay: NodeId },
     /// Another protocol has a frame for this member. The member is dialled at once, even if the mesh would
     /// include it only later or never, and the connection is kept for a while.
     ConnectionNeeded { peer: NodeId },
@@ -205,7 +207,7 @@ pub enum Output {
     /// until the new one replaces it. Answered by `Route`, or not at all.
     Redial { peer: NodeId, addresses: Vec<Address> },
     /// Open a connection through the first of these relays that reaches the member, replacing any relayed
-    /// connection. Answered by `Connected`, or not at all.
+    /// connection. Answered by `Connected`, by `CircuitTimedOut`, or not at all.
     DialThrough {
         peer: NodeId,
         /// Directly connected members and relay servers, best first.

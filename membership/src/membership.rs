@@ -168,6 +168,7 @@ impl Core for Membership {
             Input::Connected { peer } => self.on_connected(peer),
             Input::Disconnected { peer, reason } => self.on_disconnected(peer, reason),
             Input::DialFailed { peer, why } => self.on_dial_failed(peer, why),
+            Input::CircuitTimedOut { peer, relay } => self.nat.on_circuit_timed_out(cx, view, peer, relay),
             Input::Route { peer, route } => {
                 self.nat.on_route(cx, view, peer, route, self.dialer.running());
                 // A new route of a silent peer means that another connection has replaced the silent one.

@@ -175,7 +175,7 @@ pub enum Output {
     /// until the new one replaces it. Answered by `Route`, or not at all.
     Redial { peer: NodeId, addresses: Vec<Address> },
     /// Open a connection through the first of these relays that reaches the member, replacing any existing
-    /// relayed connection. Answered by `Connected`, or not at all.
+    /// relayed connection. Answered by `Connected`, by the membership's `CircuitTimedOut`, or not at all.
     DialThrough {
         peer: NodeId,
         /// Directly connected members and relay servers, best first.

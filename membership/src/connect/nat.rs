@@ -193,6 +193,14 @@ impl NatTraversal {
         }
     }
 
+    /// Repeats a dial that a relay server has left open. Only a refusal shows that the peer isn't there, and will
+    /// ask for this node when it arrives.
+    pub(crate) fn on_circuit_timed_out(&self, cx: &mut Context, view: &View, peer: NodeId, relay: NodeId) {
+        if cx.connections().is_server(&relay) && view.should_dial(&peer) {
+            self.dial_through_servers(cx, &[peer]);
+        }
+    }
+
     /// Schedules NAT traversal beside a direct dial: at once if the last connection needed a relay.
     pub(crate) fn schedule(&self, cx: &mut Context, peer: NodeId) {
         if cx.connections().last_relay(&peer).is_some() {

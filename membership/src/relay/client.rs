@@ -4,7 +4,8 @@
 //!    [`REDIAL_INTERVAL_MAX`], without the long back-off of an absent member. After [`BRIEF_OUTAGE_MAX`], a
 //!    metered member waits for up to a minute, unless it loses another server.
 //! 2. A member that connects asks for a circuit to each member that it misses, also to the offline ones. The
-//!    later of two members therefore finds the earlier one, and the server needs no directory.
+//!    later of two members therefore finds the earlier one, and the server needs no directory. A request
+//!    that the server neither grants nor refuses is repeated.
 //! 3. A member sends its access list and the tickets of its invites on each connection, and when they change.
 //!    It verifies and merges the access changes that a server passes on, like those of a peer.
 //! 4. A server is pinged every 20 s, more often while it carries a circuit (`connect/nat.rs`), and when a

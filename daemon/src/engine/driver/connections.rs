@@ -168,6 +168,9 @@ impl Connections {
             NetEvent::DialFailed { peer, why } => {
                 return dial_failure_inputs(peer, why, node.membership());
             }
+            NetEvent::CircuitTimedOut { peer, relay } => {
+                return vec![Membership::CircuitTimedOut { peer, relay }.into()];
+            }
             NetEvent::LookupDial { peer, addresses } => {
                 return vec![Membership::LookupDial { peer, addresses }.into()];
             }

@@ -150,6 +150,8 @@ pub enum NetEvent {
         /// The most informative failure.
         why: DialFailure,
     },
+    /// A dial of `peer` through `relay` has had no answer in time, not even a refusal.
+    CircuitTimedOut { peer: NodeId, relay: NodeId },
     /// A Kademlia lookup wants to ask a node that isn't connected.
     LookupDial {
         peer: NodeId,

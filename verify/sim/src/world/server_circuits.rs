@@ -19,6 +19,8 @@ const SERVER_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) struct ServerDial {
     session: SessionId,
     fails_at: Moment,
+    /// Whether the server gives no answer, so that the dial ends with a timeout.
+    is_unanswered: bool,
     /// The relays that are tried after that.
     pub(super) next: Vec<NodeId>,
 }
@@ -38,7 +40,9 @@ impl World {
         let is_served = [from, to].iter().all(|host| server.serves(&self.id_of(*host)));
         let target = server.session_of(to).filter(|it| self.does_session_work(relay, to, *it));
 
-        let lasts = if !self.does_session_work(relay, from, session) || server.mode == RelayMode::Dropping {
+        let is_unanswered =
+            !self.does_session_work(relay, from, session) || server.mode == RelayMode::Dropping;
+        let lasts = if is_unanswered {
             SERVER_TIMEOUT
         } else if !is_served {
             self.latency_to_relay(from) * 4
@@ -49,7 +53,7 @@ impl World {
         } else {
             TARGET_TIMEOUT
         };
-        let dial = ServerDial { session, fails_at: self.now + lasts, next };
+        let dial = ServerDial { session, fails_at: self.now + lasts, is_unanswered, next };
         self.machines[from.index()].server_dials.insert((to, relay), dial);
         self.queue.put(self.now + CHECK_INTERVAL, SimEvent::CheckServerDial { from, to, relay });
     }
@@ -63,8 +67,15 @@ impl World {
         if is_running || !machine.is_running() {
             machine.server_dials.insert((to, relay), dial);
             self.queue.put(self.now + CHECK_INTERVAL, SimEvent::CheckServerDial { from, to, relay });
-        } else {
-            self.try_relays(from, to, &dial.next);
+            return;
+        }
+        self.try_relays(from, to, &dial.next);
+        if dial.is_unanswered && self.now >= dial.fails_at {
+            let timeout = chinwag_membership::Input::CircuitTimedOut {
+                peer: self.id_of(to),
+                relay: self.relays[relay].id,
+            };
+            self.feed(from, timeout);
         }
     }
 

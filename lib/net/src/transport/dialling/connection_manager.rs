@@ -540,6 +540,9 @@ impl ConnectionManager {
                 self.relay_dials.remove(&peer);
             }
             tracing::debug!(target: "chinwag::net", %peer, %why, "no circuit");
+            if why == DialFailure::TimedOut {
+                self.emit((NetEvent::CircuitTimedOut { peer, relay: failed.relay }, None));
+            }
             self.try_relays(peer, &failed.next);
         }
         self.report_dial_failure(peer);
