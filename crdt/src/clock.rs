@@ -273,13 +273,17 @@ impl Clock {
     /// The clock of the dots covered here but not by `other`. It shares the nodes that `other` doesn't name.
     pub fn without(&self, other: &Clock) -> Clock {
         let mut nodes = GenerationsByNode::new();
+        let mut others = other.nodes.iter().peekable();
         for (node, ours) in &*self.nodes {
-            let Ok(at) = search_node(&other.nodes, *node) else {
-                nodes.push((*node, ours.clone()));
-                continue;
-            };
-            for (replica, range) in generations_minus(*node, ours, Some(&other.nodes[at].1)) {
-                track_mut(&mut nodes, replica).insert(*range.start(), *range.end());
+            while others.next_if(|(their_node, _)| their_node < node).is_some() {}
+            match others.next_if(|(their_node, _)| their_node == node) {
+                None => nodes.push((*node, ours.clone())),
+                Some((_, theirs)) if Arc::ptr_eq(ours, theirs) => {}
+                Some((_, theirs)) => {
+                    for (replica, range) in generations_minus(*node, ours, Some(theirs)) {
+                        track_mut(&mut nodes, replica).insert(*range.start(), *range.end());
+                    }
+                }
             }
         }
         Clock { nodes: Arc::new(nodes) }
