@@ -4,7 +4,7 @@
 #   docker exec ada chinwag init home
 #
 # The arguments are those of `chinwag`, so `docker run --rm -it chinwag lab` works too.
-# A relay has no status to check: docker run -d --network host --no-healthcheck chinwag relay serve CODE
+# A relay has no status to check: docker run -d --network host -v relay:/var/lib/chinwag --no-healthcheck chinwag relay serve CODE
 # Three daemons that form an overlay by themselves: compose.yaml.
 FROM rust:1.100-bookworm AS build
 WORKDIR /src

@@ -19,6 +19,7 @@ pub mod host;
 pub mod identity;
 pub mod key;
 pub mod limits;
+pub mod mail;
 pub mod member_health;
 pub mod member_state;
 pub mod name;

@@ -9,6 +9,7 @@
 mod daemon;
 mod dht;
 mod gossip;
+mod mail;
 mod membership;
 mod network;
 mod services;
@@ -17,6 +18,7 @@ mod state;
 pub use daemon::*;
 pub use dht::*;
 pub use gossip::*;
+pub use mail::*;
 pub use membership::*;
 pub use network::*;
 pub use services::*;

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// The version of the wire protocol. All members of an overlay speak the same one, and two that differ refuse
 /// each other.
-pub const PROTOCOL_VERSION: u16 = 18;
+pub const PROTOCOL_VERSION: u16 = 19;
 
 /// A release's major, minor and patch number. It is only shown to people: the protocol version decides
 /// whether two members can connect.

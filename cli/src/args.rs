@@ -65,6 +65,7 @@ pub(crate) enum Command {
     Connect(commands::connect::ConnectArgs),
     #[command(alias = "relays")]
     Relay(commands::relay::RelayArgs),
+    Mail(commands::mail::MailArgs),
     Leave(commands::leave::LeaveArgs),
     Grant(commands::grant::GrantArgs),
     Evict(commands::evict::EvictArgs),
@@ -106,7 +107,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
         "Keys and files",
         &["set", "get", "del", "keys", "watch", "run", "history", "incr", "sadd", "srem", "file"],
     ),
-    ("Overlay", &["init", "invite", "join", "connect", "relay", "leave", "grant", "evict"]),
+    ("Overlay", &["init", "invite", "join", "connect", "relay", "mail", "leave", "grant", "evict"]),
     ("Observe", &["status", "members", "ip", "logs", "top", "web", "wait", "explain", "doctor"]),
     ("Daemon", &["up", "down", "restart", "daemon", "autostart", "config", "lab"]),
     ("More", &["services", "dht", "data", "completions"]),

@@ -28,6 +28,7 @@ pub(crate) mod keys;
 pub(crate) mod lab;
 pub(crate) mod leave;
 pub(crate) mod logs;
+pub(crate) mod mail;
 pub(crate) mod man;
 pub(crate) mod members;
 mod pattern;

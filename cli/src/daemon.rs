@@ -4,7 +4,7 @@ use chinwag_api::{Failure, Finding, InitReply, InitRequest};
 use chinwag_base::{OverlayName, RootCode};
 use std::path::{Path, PathBuf};
 
-pub(crate) use chinwag_daemon::config::{self, SettingFlags, parse_invite};
+pub(crate) use chinwag_daemon::config::{self, SettingFlags, parse_invite, prepare_mail_folder};
 pub(crate) use chinwag_daemon::data_dir::{
     HttpTokens, OTHER_DIRS_FILE, TokenScope, archivable_files, check_not_foreign, check_utf8, create_checked,
     default_dir, default_name, erasable_files, has_archive, has_member, is_erasing, lock_holder, other_dirs,

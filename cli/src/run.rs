@@ -75,6 +75,7 @@ async fn run_command(command: Command, context: &mut Context) -> Result<Exit, Ab
         Command::Join(args) => args.run(context).await,
         Command::Connect(args) => args.run(context).await,
         Command::Relay(args) => args.run(context).await,
+        Command::Mail(args) => args.run(context).await,
         Command::Leave(args) => args.run(context).await,
         Command::Status(args) => args.run(context).await,
         Command::Logs(args) => until_output_closed(context.out.closed(), args.run(context)).await,

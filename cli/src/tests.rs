@@ -150,6 +150,7 @@ fn write_reply(met: bool, result: Outcome) -> WriteReply {
     let down = ReachMember { name: "cy".into(), id: id(), state: MemberState::Down };
     let lacking = if met { Vec::new() } else { vec![down] };
     WriteReply {
+        sent: Vec::new(),
         token: Token::from("t"),
         holders: 2,
         of: 3,

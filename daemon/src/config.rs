@@ -6,7 +6,7 @@
 //! [`Change`] and [`SettingFlags`].
 
 mod address;
-mod amount;
+pub(crate) mod amount;
 mod args;
 mod bind_check;
 mod change;
@@ -15,6 +15,7 @@ mod edit;
 pub(crate) mod file;
 pub(crate) mod launch;
 pub(crate) mod log_filter;
+mod mail_folder;
 mod origin;
 mod path;
 mod server_address;
@@ -27,6 +28,8 @@ pub use args::{DaemonArgs, InviteSource, Overrides, parse_invite, setting_names}
 pub use change::{Change, SettingFlags};
 pub use chinwag_net::PORT;
 pub use edit::{Edit, edit};
+pub(crate) use mail_folder::MailFolder;
+pub use mail_folder::prepare_mail_folder;
 pub use origin::{Origin, file_path};
 pub use path::{check_expanded, path_parser};
 pub use server_address::ServerAddress;
@@ -105,6 +108,13 @@ pub struct Config {
     #[arg(long, default_value = "off")]
     #[serde(deserialize_with = "word::switch")]
     pub metered: bool,
+    /// Exchange letters through this folder, which `chinwag mail folder` has prepared [default: none]
+    #[arg(long, value_name = "PATH", value_parser = path_parser())]
+    pub mail_folder: Option<PathBuf>,
+    /// Keep at most this many bytes of your own letters in that folder; a larger file moves in instalments
+    #[arg(long, value_name = "BYTES", value_parser = amount::mail_max, default_value = "1GiB", help_heading = TUNING)]
+    #[serde(serialize_with = "amount::serialize_bytes", deserialize_with = "amount::deserialize_mail_max")]
+    pub mail_max: usize,
     /// The timing of failure detection
     #[arg(long, value_enum, value_name = "PROFILE", default_value_t, help_heading = TUNING)]
     #[serde(deserialize_with = "word::one_of")]
@@ -269,9 +279,13 @@ impl Config {
         }
         // A relative path is resolved against the file's directory, because a daemon in the background has
         // another working directory.
-        config.invite_to = config.invite_to.map(|file| path.parent().unwrap_or(&path).join(file));
-        if let Some(invite_to) = &config.invite_to {
-            check_expanded(invite_to).map_err(|why| file::invalid_value("invite_to", &why))?;
+        for (name, setting) in
+            [("invite_to", &mut config.invite_to), ("mail_folder", &mut config.mail_folder)]
+        {
+            if let Some(setting) = setting {
+                *setting = path.parent().unwrap_or(&path).join(&setting);
+                check_expanded(setting).map_err(|why| file::invalid_value(name, &why))?;
+            }
         }
         config.saved.extend(setting_names().into_iter().filter(|s| origin.source(s) == SettingSource::File));
         config.origin = Some(origin);

@@ -7,6 +7,7 @@
 //! | [`services`] | this member's services, and the catalog of all |
 //! | [`overlay`] | the set of members: creating, inviting, joining, leaving and evicting |
 //! | [`members`] | the members' states, and the reasons for them |
+//! | [`relays`], [`mail`] | the relay servers, and where the letters for absent members are |
 //! | [`monitoring`] | status, logs and convergence |
 //! | [`data`] | imports, snapshots, compaction and lost data |
 //! | [`config`], [`lab`] | the settings, and the faults of `chinwag lab` |
@@ -35,6 +36,7 @@ pub(crate) mod dht;
 pub(crate) mod files;
 pub(crate) mod keys;
 pub(crate) mod lab;
+pub(crate) mod mail;
 pub(crate) mod members;
 pub(crate) mod monitoring;
 pub(crate) mod overlay;

@@ -1,4 +1,4 @@
-//! Runs a relay server: a [`Network`] without a node and without a disk.
+//! Runs a relay server: a [`Network`] without a node, and a directory for letters.
 //!
 //! The transport admits the overlay's machines and copies the bytes of their circuits, as it does for a
 //! relaying member. [`RelayServer`] has the rules, and this module passes it the connections and frames.
@@ -8,6 +8,7 @@ use crate::engine::addresses_to_bind;
 use crate::events::{EventSink, LogEvent};
 use chinwag_api::{Failure, Kind};
 use chinwag_base::address::Transport;
+use chinwag_base::mail::Answer;
 use chinwag_base::relay::{RelayCode, Ticket};
 use chinwag_base::{Address, Core, Grant, Moment, NodeId, OverlayId, Removal, Role, WallTime};
 use chinwag_membership::{RelayServer, ServerInput, ServerOutput, ToRelay};
@@ -16,11 +17,15 @@ use chinwag_net::transport::{self, Inbox, NetEvent, Network, NetworkConfig, Netw
 use chinwag_os::clock::{self, Timer};
 use chinwag_os::lock;
 use chinwag_os::net::is_port_taken;
+use chinwag_store::mail::{MailDir, MailThread, refusal};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
+use std::io;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use tokio::sync::mpsc::{self, UnboundedReceiver};
 
 const TRAFFIC_LOG_INTERVAL: Duration = Duration::from_hours(1);
 
@@ -29,6 +34,10 @@ pub(crate) struct Server {
     rules: Arc<Mutex<RelayServer>>,
     network: Network,
     inbox: Inbox,
+    mail: MailThread,
+    /// The rules bound the number of open requests.
+    mail_answers: UnboundedReceiver<io::Result<Answer>>,
+    logged_mail_error: Option<io::ErrorKind>,
     events: EventSink,
     /// The open connections that the log has named, each with the reason if the rules are closing it.
     logged: BTreeMap<NodeId, Option<&'static str>>,
@@ -40,6 +49,8 @@ impl Server {
     pub(crate) async fn start(
         code: &RelayCode,
         listen: &[Listen],
+        mail_dir: PathBuf,
+        mail_bytes_max: Option<u64>,
         events: EventSink,
     ) -> Result<Self, Failure> {
         let default = [Listen::Port(code.address.port())];
@@ -60,12 +71,29 @@ impl Server {
         };
         let (network, inbox) = transport::start(config).await.map_err(start_failure)?;
 
+        let (sender, mail_answers) = mpsc::unbounded_channel();
+        let dir = MailDir::of_relay(mail_dir.clone(), code.overlay, mail_bytes_max);
+        let mail = MailThread::spawn(dir, move |_, answer| drop(sender.send(answer))).map_err(|error| {
+            Failure::new(Kind::Internal, "cannot start a thread for mail").caused_by(error)
+        })?;
+
         events.emit(LogEvent::RelayStarted {
             address: code.address.to_string(),
             listen: listen.iter().map(Address::to_string).collect(),
             release: env!("CARGO_PKG_VERSION"),
+            mail: mail_dir,
         });
-        Ok(Server { rules, network, inbox, events, logged: BTreeMap::new(), logged_bytes: 0 })
+        Ok(Server {
+            rules,
+            network,
+            inbox,
+            mail,
+            mail_answers,
+            logged_mail_error: None,
+            events,
+            logged: BTreeMap::new(),
+            logged_bytes: 0,
+        })
     }
 
     /// Serves until the network's task fails. Cancel safe.
@@ -77,6 +105,7 @@ impl Server {
             tokio::select! {
                 // After a pause of this process, the waiting pings must come before the deadlines.
                 biased;
+                Some(answer) = self.mail_answers.recv() => self.on_mail_answer(answer),
                 event = self.inbox.next() => match event {
                     Some(event) => self.on_event(clock::now(), event),
                     None => return Failure::new(Kind::Internal, "the network task has stopped"),
@@ -95,6 +124,16 @@ impl Server {
             // The inbox doesn't yield by itself, and a flood of frames must not starve the circuits.
             tokio::task::coop::consume_budget().await;
         }
+    }
+
+    fn on_mail_answer(&mut self, result: io::Result<Answer>) {
+        let answer = result.unwrap_or_else(|error| {
+            if self.logged_mail_error.replace(error.kind()) != Some(error.kind()) {
+                self.events.emit(LogEvent::RelayMailFailed { why: error.to_string() });
+            }
+            Answer::Refused(refusal(&error))
+        });
+        self.handle(clock::now(), ServerInput::Mail(answer));
     }
 
     fn on_event(&mut self, now: Moment, event: NetEvent) {
@@ -126,6 +165,7 @@ impl Server {
             NetEvent::DecodedFrame { peer, .. } => {
                 self.handle(now, ServerInput::Message { from: peer, message: None });
             }
+            NetEvent::PartialFrame { peer, .. } => self.handle(now, ServerInput::PartialFrame { from: peer }),
             NetEvent::Refused { why, .. } => self.events.count_refusal(&why.to_string()),
             NetEvent::ListenerFailed(why) => self.events.emit(LogEvent::ListenerFailed { why }),
             // The other events are about dials and about this machine's addresses.
@@ -146,6 +186,8 @@ impl Server {
                     self.logged.entry(peer).and_modify(|reason| *reason = reason.or(Some(why)));
                     self.network.close(peer);
                 }
+                // The rules match the answers by their order.
+                ServerOutput::Mail { member, request } => self.mail.submit(0, member, request),
             }
         }
     }
@@ -178,7 +220,7 @@ fn start_failure(error: NetworkError) -> Failure {
         Failure::new(Kind::Taken, message)
             .because("another program has this port, such as a member's daemon, or a relay that is running already")
             .hint("choose another port with `chinwag relay add HOST:PORT` on a member, which prints its code")
-    } else if source.kind() == std::io::ErrorKind::PermissionDenied {
+    } else if source.kind() == io::ErrorKind::PermissionDenied {
         Failure::new(Kind::Permission, message)
             .because("a port below 1024 needs a privilege")
             .hint("run the relay as a system service, or forward that port to the one in --listen PORT")

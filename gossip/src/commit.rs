@@ -422,7 +422,7 @@ impl Commits {
         why: &Refusal,
     ) {
         if *why != Refusal::Busy
-            && let Some(from) = path.peer()
+            && let Some(from) = path.sender()
         {
             cx.event(Event::EntryRefused { from, dot: bundle.first(), why: why.to_string() });
         }

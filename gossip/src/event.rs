@@ -239,17 +239,20 @@ pub enum Path {
         /// The peer that sent the cell.
         from: NodeId,
     },
+    /// Left in a letter by this member, which may be offline.
+    Mailed { from: NodeId },
 }
 
 impl Path {
-    /// The peer from which the entry came.
-    pub(crate) fn peer(self) -> Option<NodeId> {
+    /// The member from which the entry came.
+    pub(crate) fn sender(self) -> Option<NodeId> {
         match self {
             Path::Local => None,
             Path::Pushed { by: peer }
             | Path::Relayed { by: peer }
             | Path::Synced { from: peer }
-            | Path::Transferred { from: peer } => Some(peer),
+            | Path::Transferred { from: peer }
+            | Path::Mailed { from: peer } => Some(peer),
         }
     }
 }

@@ -250,6 +250,21 @@ impl Gossip {
             Input::SendRefused { .. } => {}
             Input::PeerDown { peer } => self.on_peer_down(peer),
 
+            // Mail.
+            Input::MailedWrites { from, bundles } => {
+                _ = self.enqueue_in_order(bundles, Path::Mailed { from })
+            }
+            Input::MailedWord { from, generation, clock, at } => {
+                if let Err(why) = state.record_mailed_word(from, generation, &clock) {
+                    cx.refuse(from, why);
+                }
+                // A wall clock that is ahead would make the member seem present until then.
+                if at <= cx.wall() && state.is_other_member(from) {
+                    state.holdings_mut().row_mut(from).on_letter_dated(at);
+                }
+            }
+            Input::UnreadMail(mail) => self.barriers.set_unread_mail(mail),
+
             // Members.
             Input::MembersChanged { members, gone } => self.on_members(members, gone),
             Input::MembersKnown(are_known) => {
@@ -648,7 +663,9 @@ impl Gossip {
 
         self.agreement.record_missing_write(missing_for, now);
         let author = change.dot.map(|dot| dot.replica.node);
-        self.echo.on_write_applied(now, change.hlc.zip(author), path.peer());
+        // The sender of a letter takes no part in the echo, so it begins here, as for a local write.
+        let parent = path.sender().filter(|_| !matches!(path, Path::Mailed { .. }));
+        self.echo.on_write_applied(now, change.hlc.zip(author), parent);
         self.catch_up.on_write_applied(change.dot, path);
         self.traces.record_applied(&change, path, wall);
         self.cx.event(Event::Applied { change: Box::new(change), path, age_ms });

@@ -12,7 +12,9 @@
 use crate::{Event, Message};
 use chinwag_base::limits::UNTHROTTLED_GENERATIONS_MAX;
 use chinwag_base::{DiskError, Generation, Lane, MemberState, Moment, NodeId, Role, WallTime};
-use chinwag_crdt::{Checkpoint, Dot, Op, OpError, Outcome, Replaced, Row};
+use chinwag_crdt::{Bundle, Checkpoint, Clock, Dot, Op, OpError, Outcome, Replaced, Row};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 pub use chinwag_base::RequestId;
@@ -46,6 +48,25 @@ pub enum Input {
         member: NodeId,
         at: WallTime,
     },
+    /// Writes from a letter of the member `from`, in the order of its log. The caller has verified them, and this
+    /// node has all that they follow. They may be dropped, so keep the letter until the clock covers them.
+    MailedWrites {
+        from: NodeId,
+        bundles: Vec<Arc<Bundle>>,
+    },
+    /// What the latest letters of a member say about it. Repeat this when the member's connection has ended, or its
+    /// record has changed.
+    MailedWord {
+        from: NodeId,
+        /// The process that has written them.
+        generation: Generation,
+        /// The writes on its disk.
+        clock: Clock,
+        /// When it wrote the last one, by its own wall clock.
+        at: WallTime,
+    },
+    /// The mail for which barriers wait, in place of the earlier one.
+    UnreadMail(UnreadMail),
     /// This process has not run for a while, so the messages that now arrive may be old.
     Resumed,
     /// Another connection to a connected peer has taken over, so the messages in flight may be lost or late.
@@ -155,6 +176,15 @@ pub enum Input {
         /// The lane that was full.
         lane: Lane,
     },
+}
+
+/// The letters that may have writes which this node lacks.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct UnreadMail {
+    /// Whether a carrier is about to show its letters, which may be from any member.
+    pub is_unlisted: bool,
+    /// The members whose letters are about to be applied.
+    pub senders: BTreeSet<NodeId>,
 }
 
 /// What replication needs to know about a member of the overlay.

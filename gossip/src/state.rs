@@ -25,14 +25,14 @@ pub(crate) mod versions;
 use crate::backlog::Backlog;
 use crate::spans::Spans;
 use crate::state::holdings::Holdings;
-use crate::state::holdings::row::MatrixRow;
+use crate::state::holdings::row::{MailedWord, MatrixRow};
 use crate::state::members::Members;
 use crate::state::peer::{Comparison, Peer};
 use crate::state::rings::Rings;
 use crate::state::versions::{Version, Versions};
 use crate::{Member, Refusal, Report, Summary};
 use chinwag_base::limits::{COUNTER_AHEAD_MAX, MATRIX_MEMBERS_MAX};
-use chinwag_base::{Digest, MemberState, Moment, NodeId, ReplicaId, WallTime};
+use chinwag_base::{Digest, Generation, MemberState, Moment, NodeId, ReplicaId, WallTime};
 use chinwag_crdt::{Bundle, Change, Clock, Dot, Integrity, Replica};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -552,6 +552,27 @@ impl State {
         {
             self.holdings.row_mut(from).on_whole_clock(member.generation);
         }
+    }
+
+    /// Records that the process `generation` of `member` has had `clock`, as its letters say.
+    ///
+    /// # Errors
+    /// If the clock covers writes that this node never made.
+    pub(crate) fn record_mailed_word(
+        &mut self,
+        member: NodeId,
+        generation: Generation,
+        clock: &Clock,
+    ) -> Result<(), Refusal> {
+        let Some(latest) = self.members.others().find(|it| it.node == member).map(|it| it.generation) else {
+            return Ok(());
+        };
+        self.check_clock(clock)?;
+        let word = MailedWord { generation, is_latest: generation == latest, clock };
+        if self.holdings.row_mut(member).merge_mailed(word, self.peers.get(&member), self.replica.clock()) {
+            self.holdings.mark_changed(member);
+        }
+        Ok(())
     }
 
     /// Records that `id` has had the local state. Returns whether that is news.

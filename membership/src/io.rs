@@ -11,6 +11,7 @@ use crate::connect::connections::Route;
 use crate::event::Event;
 use crate::message::{Message, ReachReport};
 use crate::relay::message::{FromRelay, ToRelay};
+use crate::view::record::Record;
 use crate::view::stored::StoredMembers;
 use chinwag_base::relay::{RelayAddress, Ticket};
 use chinwag_base::{AccessChange, Address, Lane, Moment, NodeId, RequestId, Tags};
@@ -27,7 +28,8 @@ pub enum Input {
     Tick,
     /// A frame from a member that the transport has authenticated and admitted.
     Message { from: NodeId, message: Message },
-    /// A frame of another protocol (replicated state, DHT), or a part of any frame, arrived: a sign of life.
+    /// A frame of another protocol (replicated state, DHT), or a part of any frame, arrived: a sign of life
+    /// of a member or of a relay server.
     FrameReceived { peer: NodeId },
     /// The first connection to this member opened.
     Connected { peer: NodeId },
@@ -106,6 +108,10 @@ pub enum Input {
     /// Access changes (evictions, leaves, grants) that were signed on this node,
     /// or that a peer showed when it refused us.
     AccessChanges(Vec<Arc<AccessChange>>),
+    /// The access list in a letter of the member `from`.
+    MailedChanges { from: NodeId, changes: Vec<Arc<AccessChange>> },
+    /// The records in a letter of the member `from`. The letter may be old, so they are no sign of life.
+    MailedRecords { from: NodeId, records: Vec<Arc<Record>> },
     /// The snapshot of [`Output::Store`] with this serial number is durable.
     Stored {
         /// The serial number of the snapshot of members and access list.

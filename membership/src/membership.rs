@@ -143,6 +143,9 @@ impl Core for Membership {
             Input::Message { from: peer, .. } | Input::FrameReceived { peer }
                 if cx.connections().is_stale(&peer) => {}
             Input::Message { from, message } => self.on_message(from, message),
+            Input::FrameReceived { peer } if cx.connections().is_server(&peer) => {
+                self.relays.on_frame(cx, peer)
+            }
             Input::FrameReceived { peer } => self.on_frame(peer),
             Input::Relays(addresses) => self.relays.set_servers(cx, addresses),
             Input::Tickets(tickets) => self.relays.set_tickets(cx, tickets),
@@ -243,6 +246,8 @@ impl Core for Membership {
             Input::Suspended { lasted } => self.detector.on_stalled(cx, view, lasted, true),
             Input::Reach { request } => self.reach.start(cx, view, request),
             Input::AccessChanges(changes) => self.access_sync.merge(cx, view, cx.me(), changes),
+            Input::MailedChanges { from, changes } => self.merge_unless_void(from, changes),
+            Input::MailedRecords { from, records } => self.on_mailed_records(from, records),
             Input::Stored { serial } => {
                 self.snapshots.on_stored(serial);
                 if self.snapshots.is_durable() {

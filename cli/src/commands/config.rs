@@ -7,6 +7,7 @@ mod set;
 mod show;
 mod token;
 
+pub(super) use save::SavedChanges;
 pub(crate) use save::save;
 
 use crate::context::Context;
@@ -95,13 +96,13 @@ impl ConfigArgs {
 
 /// The daemon whose settings a command reads or changes.
 #[derive(Debug, Clone, Copy)]
-struct Target<'a> {
+pub(super) struct Target<'a> {
     /// Its data directory.
-    data: &'a Path,
+    pub(super) data: &'a Path,
     /// The value of `--config`.
-    file: Option<&'a Path>,
+    pub(super) file: Option<&'a Path>,
     /// Its client, if it is running.
-    daemon: Option<&'a Client>,
+    pub(super) daemon: Option<&'a Client>,
 }
 
 impl Target<'_> {

@@ -137,6 +137,7 @@ impl EvictArgs {
         let has_side_effects = !evicted.relays.is_empty()
             || !evicted.renewed.is_empty()
             || !evicted.unknown.is_empty()
+            || evicted.unapplied_writes > 0
             || admin_warning(evicted).is_some();
         if self.yes && has_side_effects {
             context.out.note(&describe_eviction(evicted, &context.out))?;
@@ -190,6 +191,12 @@ fn describe_eviction(plan: &Evicted, out: &Output) -> String {
         if !names.is_empty() {
             text += &format!("\n{name} {what}: {}", text::all_names(&names));
         }
+    }
+    if plan.unapplied_writes > 0 {
+        let writes = text::count(plan.unapplied_writes, "write");
+        text += &format!(
+            "\n! {name}'s letters show {writes} that mail could not bring here, and that may be lost."
+        );
     }
     if !plan.relays.is_empty() {
         let relays = text::all_names(&plan.relays);

@@ -6,6 +6,7 @@ use crate::exit::Abort;
 use crate::render::evidence::{conclusion, describe_dated_evidence, last_dial, latest_incident, learned};
 use crate::render::output::{Output, Tone};
 use crate::render::text::{self, Align};
+use chinwag_api::mail::{self, Delivery, Place};
 use chinwag_api::{Diff, EvidenceEntry, EvidenceKind, Exit, Explanation, Member, MemberState, Schema, human};
 use chinwag_base::key::printable;
 use clap::builder::NonEmptyStringValueParser;
@@ -41,6 +42,12 @@ struct Explained {
     explanation: Explanation,
     /// The comparison with the member; null if its writes are unknown.
     sync: Option<Diff>,
+    /// Where this daemon's writes are on their way to the member, if it has mail.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    mail: Option<Delivery>,
+    /// The same for its files.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    mailed_files: Option<Delivery>,
 }
 
 impl Schema for Explained {
@@ -51,7 +58,12 @@ impl ExplainArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
         let explanation = client.dial_and_explain(&self.member).await?;
-        let explained = Explained { sync: sync::compare(&client, &explanation.member).await?, explanation };
+        let sync = sync::compare(&client, &explanation.member).await?;
+        let (writes, files) =
+            client.status().await?.mail.map(|mail| (mail.writes, mail.files)).unwrap_or_default();
+        let of_member = |all: Vec<Delivery>| all.into_iter().find(|it| it.member == explanation.member.name);
+        let explained =
+            Explained { sync, mail: of_member(writes), mailed_files: of_member(files), explanation };
         if !context.out.json(&explained)? {
             context.out.line(&conclusion(&explained.explanation))?;
             if let Some(last_dial) = last_dial(&explained.explanation) {
@@ -65,6 +77,11 @@ impl ExplainArgs {
             }
             if self.verbose || self.all {
                 self.print_evidence(&mut context.out, &explained.explanation)?;
+            }
+            for (what, delivery) in [("writes", &explained.mail), ("files", &explained.mailed_files)] {
+                for place in mail::describe(delivery.iter().filter(|it| it.place != Place::OnDisk)) {
+                    context.out.line(&format!("This daemon's {what} are {}.", printable(&place)))?;
+                }
             }
             if let Some(diff) = &explained.sync {
                 sync::print(&mut context.out, diff)?;

@@ -83,6 +83,9 @@ impl InviteArgs {
             context.out.line(&render_qr_code(&reply.token, &context.out)?)?;
         }
         print_reach(context, &reply)?;
+        if let Some(note) = &reply.mail_note {
+            context.out.note(&format!("! Note that {}.", printable(note)))?;
+        }
         Ok(Exit::Yes)
     }
 }

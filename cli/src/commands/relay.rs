@@ -3,7 +3,7 @@ use crate::daemon::{self, RelayArgs as ServeFlags};
 use crate::exit::Abort;
 use crate::render::output::Tone;
 use crate::render::text::{self, Align};
-use chinwag_api::{Exit, Failure, Kind, Relay, RelayState};
+use chinwag_api::{Exit, Failure, Kind, Relay, RelayQuery, RelayState};
 use chinwag_base::Address;
 use chinwag_base::address::Transport;
 use chinwag_base::key::printable;
@@ -13,7 +13,8 @@ use std::time::Duration;
 /// Let members in different places meet through a server
 ///
 /// A relay runs on a server that all members can reach. It forwards their encrypted connections, and helps them
-/// to connect directly. It is no member: it stores nothing, and sees neither keys nor values.
+/// to connect directly. It also keeps sealed letters for members that are away. It is no member, and sees neither
+/// keys nor values.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag relay add relay.example.org
@@ -38,6 +39,8 @@ enum RelayCommand {
 ///
 /// All members learn of the relay, and each new invite names it. An overlay has at most four. Repeat the command
 /// to see the code again.
+///
+/// A new relay gets mail: members leave sealed letters there, so they needn't be awake together.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag relay add relay.example.org
@@ -46,11 +49,17 @@ struct AddArgs {
     /// The server's DNS name or IP address, with a port unless that is 7171
     #[arg(value_name = "HOST[:PORT]")]
     address: RelayAddress,
+    /// Leave mail at this relay, if it has had none so far
+    #[arg(long, conflicts_with = "no_mail")]
+    mail: bool,
+    /// Leave no mail at this relay, which then only forwards connections
+    #[arg(long)]
+    no_mail: bool,
 }
 
 /// Run a relay in the foreground
 ///
-/// Run this on the server. It needs no daemon and writes no file. It logs to standard error, and runs until TERM
+/// Run this on the server. It needs no daemon, and writes only the sealed letters. It logs to standard error, and runs until TERM
 /// or Ctrl-C.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
@@ -85,10 +94,11 @@ struct RemoveArgs {
 }
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
-const COLUMNS: [(&str, Align); 5] = [
+const COLUMNS: [(&str, Align); 6] = [
     ("RELAY", Align::Left),
     ("ADDRESS", Align::Left),
     ("STATE", Align::Left),
+    ("MAIL", Align::Left),
     ("ADDED BY", Align::Left),
     ("CARRIES", Align::Left),
 ];
@@ -96,7 +106,7 @@ const COLUMNS: [(&str, Align); 5] = [
 impl RelayArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         match self.command {
-            RelayCommand::Add(args) => add(context, &args.address).await,
+            RelayCommand::Add(args) => add(context, &args).await,
             RelayCommand::Serve(args) => serve(context, &args.flags).await,
             RelayCommand::List(_) => list(context).await,
             RelayCommand::Remove(args) => remove(context, &args).await,
@@ -104,8 +114,10 @@ impl RelayArgs {
     }
 }
 
-async fn add(context: &mut Context, address: &RelayAddress) -> Result<Exit, Abort> {
-    let relay = context.client()?.add_relay(&address.to_string()).await?;
+async fn add(context: &mut Context, args: &AddArgs) -> Result<Exit, Abort> {
+    let AddArgs { address, mail, no_mail } = args;
+    let query = RelayQuery { mail: (*mail || *no_mail).then_some(*mail) };
+    let relay = context.client()?.add_relay(&address.to_string(), query).await?;
     context.out.on_stored();
     if !context.out.json(&relay)? {
         let host = match address {
@@ -115,6 +127,10 @@ async fn add(context: &mut Context, address: &RelayAddress) -> Result<Exit, Abor
         let port = address.port();
         context.out.note(&format!("Run this on {host}, and allow TCP and UDP port {port} there:"))?;
         context.out.line(&format!("  chinwag relay serve {}", printable(&relay.code)))?;
+        context.out.note(match relay.mail {
+            true => "Members leave sealed letters there, so they needn't be awake together.",
+            false => "Members leave no mail there. To change that, repeat this command with --mail.",
+        })?;
         if matches!(address, RelayAddress::Ip(_)) {
             context.out.note(
                 "With a DNS name in place of this address, the relay could move to another server without a command on any member.",
@@ -175,7 +191,8 @@ fn print_table(context: &mut Context, relays: &[Relay]) -> std::io::Result<()> {
         let ip = relay.connected_at.map_or("-".to_owned(), |at| at.socket.ip().to_string());
         let state = printable(&relay.describe()).to_string();
         let evicted = if relay.added_by_evicted { " (evicted)" } else { "" };
-        vec![address, ip, state, names(&relay.added_by) + evicted, names(&relay.carries)]
+        let mail = if relay.mail { "yes" } else { "no" };
+        vec![address, ip, state, mail.to_owned(), names(&relay.added_by) + evicted, names(&relay.carries)]
     };
     let rows = Vec::from_iter(relays.iter().map(row));
     context.out.table(&COLUMNS, &rows, |index| match relays[index].state {

@@ -82,6 +82,9 @@ fn lines(status: &Status, health: &str, is_verbose: bool, out: &Output) -> Vec<S
     lines.extend(status.unconfirmed_eviction.as_ref().map(eviction_line));
 
     lines.extend(state_lines(status, out));
+    for (index, message) in status.mail.iter().flat_map(|mail| &mail.messages).enumerate() {
+        lines.push(format!("{:<8} {}", if index == 0 { "mail" } else { "" }, printable(message)));
+    }
     lines.extend(status.dht.as_ref().map(dht_line));
     if is_verbose {
         lines.push(gossip_line(&status.gossip));

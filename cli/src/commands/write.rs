@@ -26,9 +26,9 @@ pub(crate) struct WaitArgs {
     /// Wait until this many members have stored the write
     ///
     /// `all` and `majority` count offline members too; `online` does not, and waits three seconds at most for
-    /// a member that has fallen silent.
+    /// a member that has fallen silent. `sent` is also met for a member that gets the write by mail.
     /// If the wait is not met, the write still stands and the exit code is 1.
-    #[arg(long, value_name = "N|all|majority|online")]
+    #[arg(long, value_name = "N|all|majority|online|sent")]
     pub(crate) wait: Option<Wait>,
     /// Wait at most this long, such as 30s or 5m
     ///
@@ -128,6 +128,9 @@ impl WaitArgs {
     /// Like [`Self::format_replication`], whether or not the write changed anything.
     pub(crate) async fn format_holders(&self, client: &Client, reply: &WriteReply) -> String {
         let took = human::duration_ms(reply.after_ms);
+        if !reply.sent.is_empty() && reply.holders < reply.of {
+            return format!("saved here{}", text::format_sent(&reply.sent));
+        }
         if self.wait.is_some() || reply.holders > 1 || reply.of <= 1 {
             let holders = format!("on {} of {} after {took}", reply.holders, text::count(reply.of, "member"));
             // The error of an unmet wait says what happens to the rest.
@@ -231,7 +234,8 @@ async fn look_up(client: &Client, operation: &Operation, begun_unix_ms: u64) -> 
             return None;
         }
         let lacks = |path| {
-            matches!(path, TracePath::Lacks | TracePath::Silent | TracePath::Unconnected | TracePath::Offline)
+            use TracePath::{Lacks, Left, Offline, Silent, Unconnected};
+            matches!(path, Lacks | Silent | Unconnected | Offline | Left)
         };
         let of = trace.members.len();
         let holders = trace.members.iter().filter(|member| !lacks(member.path)).count();
@@ -324,7 +328,9 @@ fn wait_not_met_failure(wait: Wait, reply: &WriteReply) -> Failure {
         .because("another member may have what this one lacks, so repeat the command when it is back")
         .hint("chinwag members");
     }
+    let unsent = chinwag_api::mail::describe(reply.sent.iter().filter(|it| !it.place.is_sent()));
     let message = match &reply.lacking[..] {
+        _ if !unsent.is_empty() => format!("saved here, but {}", printable(&unsent.join("; "))),
         [] => "saved here, but this daemon has not received the list of members yet".to_owned(),
         lacking => {
             let members = text::count(reply.of, "member");
@@ -338,7 +344,7 @@ fn wait_not_met_failure(wait: Wait, reply: &WriteReply) -> Failure {
     let failure = Failure::new(Kind::WaitNotMet, message).because(format!(
         "--wait {wait} is not met; the write is saved and keeps replicating, so don't repeat it"
     ));
-    failure.hint("chinwag members")
+    failure.hint(if unsent.is_empty() { "chinwag members" } else { "chinwag status" })
 }
 
 /// Formats the members that lack a write, grouped by state: `bob and cleo stopped; dan did not confirm`.

@@ -44,6 +44,8 @@ pub(crate) struct View {
     pub(crate) keys: Option<u64>,
     /// The number of writes that no other member has, from the daemon's status.
     pub(crate) only_here: u64,
+    /// The first sentence about mail in the daemon's status.
+    pub(crate) mail: Option<String>,
     /// All members, including the queried daemon.
     pub(crate) members: Vec<MemberView>,
 }
@@ -159,6 +161,9 @@ fn summarize_live_view(view: &View) -> Summary {
     // While all members agree, unreplicated writes are just in flight, and not worth mentioning.
     if let Some(only_here) = format_unreplicated_writes(view.only_here).filter(|_| !members.is_agreed) {
         members.line = format!("{} {only_here}.", members.line).trim_start().to_owned();
+    }
+    if let Some(mail) = view.mail.as_ref().filter(|_| !members.is_agreed) {
+        members.line = format!("{} Mail: {mail}.", members.line).trim_start().to_owned();
     }
     if let Some(receiving) = format_receiving(&view.receiving) {
         members = match members.is_agreed {

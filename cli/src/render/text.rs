@@ -147,6 +147,12 @@ pub(crate) fn format_all_members(members: u64) -> String {
     if members == 2 { "both members".to_owned() } else { format!("all {members} members") }
 }
 
+/// `; on cleo's disk; left for bob at relay.example.org`, for the members that a write or a file is sent to.
+pub(crate) fn format_sent(deliveries: &[chinwag_api::Delivery]) -> String {
+    let places = chinwag_api::mail::describe(deliveries.iter().filter(|it| it.place.is_sent()));
+    places.iter().flat_map(|place| ["; ".into(), printable(place)]).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

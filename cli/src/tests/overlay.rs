@@ -16,6 +16,7 @@ async fn a_mistyped_invite_fails_before_any_request() {
 async fn invite_prints_a_join_command() {
     let overlay = Overlay { name: "home".parse().unwrap(), id: chinwag_base::OverlayId::from_bytes([0; 16]) };
     let reply = InviteReply {
+        mail_note: None,
         token: "cw2home-X".into(),
         overlay,
         uses: 1,

@@ -239,6 +239,7 @@ impl Model {
             receiving,
             keys: Some(*keys),
             only_here: self.status.only_here,
+            mail: self.status.mail.as_ref().and_then(|mail| mail.messages.first().cloned()),
             members: self.members.members.iter().map(member).collect(),
         })
     }

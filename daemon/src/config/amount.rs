@@ -11,6 +11,8 @@ const CATCH_UP_BYTES_MIN: usize = 64 * 1024;
 /// The largest `catch_up_max`. The write log is kept in memory,
 /// and never needs to be larger than the largest state.
 const CATCH_UP_BYTES_MAX: usize = STATE_BYTES_MAX;
+/// The smallest quota for mail. With less, a mailbox would have room for only one large letter.
+const MAIL_BYTES_MIN: usize = 8 * 1024 * 1024;
 /// The smallest `checkpoint_every`. With fewer writes, checkpoints would write more bytes than the log does.
 const CHECKPOINT_EVERY_MIN: u64 = 64;
 /// The largest `checkpoint_every`. With more writes, replaying the log at a start takes minutes.
@@ -25,6 +27,10 @@ pub(super) fn catch_up_max(text: &str) -> Result<usize, String> {
     Some(bytes(text)?)
         .filter(|bytes| (CATCH_UP_BYTES_MIN..=CATCH_UP_BYTES_MAX).contains(bytes))
         .ok_or_else(|| "expected 64KiB to 1GiB".into())
+}
+
+pub(crate) fn mail_max(text: &str) -> Result<usize, String> {
+    Some(bytes(text)?).filter(|bytes| *bytes >= MAIL_BYTES_MIN).ok_or_else(|| "expected at least 8MiB".into())
 }
 
 /// The setting `checkpoint_every`.
@@ -56,6 +62,10 @@ pub(super) fn checkpoint_every(text: &str) -> Result<CheckpointInterval, String>
 
 pub(super) fn deserialize_catch_up_max<'de, D: Deserializer<'de>>(d: D) -> Result<usize, D::Error> {
     catch_up_max(&number_or_string(d)?).map_err(D::Error::custom)
+}
+
+pub(super) fn deserialize_mail_max<'de, D: Deserializer<'de>>(d: D) -> Result<usize, D::Error> {
+    mail_max(&number_or_string(d)?).map_err(D::Error::custom)
 }
 
 pub(super) fn deserialize_optional_bytes<'de, D: Deserializer<'de>>(d: D) -> Result<Option<usize>, D::Error> {

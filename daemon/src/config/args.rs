@@ -100,8 +100,9 @@ impl Overrides {
         self.0.as_ref()?.get_one("init")
     }
 
-    pub(crate) fn invite_to(&self) -> Option<&PathBuf> {
-        self.0.as_ref()?.get_one("invite_to")
+    /// The value of a setting that is a path.
+    pub(crate) fn path(&self, setting: &str) -> Option<&PathBuf> {
+        self.0.as_ref()?.get_one(setting)
     }
 }
 

@@ -55,10 +55,13 @@ impl Change {
             serde_json::Value::Array(_) => Action::Set(text.split(',').collect()),
             // In the file, a relative path would start at the file's directory instead of the working
             // directory.
-            _ => match config.invite_to.and_then(|path| std::path::absolute(path).ok()) {
-                Some(path) => Action::Set(path.display().to_string().into()),
-                None => Action::Set(text.into()),
-            },
+            _ => {
+                match config.invite_to.or(config.mail_folder).and_then(|path| std::path::absolute(path).ok())
+                {
+                    Some(path) => Action::Set(path.display().to_string().into()),
+                    None => Action::Set(text.into()),
+                }
+            }
         };
         Ok(Change { name, action })
     }

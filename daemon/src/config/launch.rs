@@ -23,7 +23,8 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(8);
 /// The environment variable that stands for `--join`.
 const JOIN_ENV: &str = "CHINWAG_JOIN";
 /// The flags that [`Launch`] rewrites.
-const REPLACED_FLAGS: [&str; 5] = ["--data", "--config", "--invite-to", "--join", "--runtime-dir"];
+const REPLACED_FLAGS: [&str; 6] =
+    ["--data", "--config", "--invite-to", "--mail-folder", "--join", "--runtime-dir"];
 
 /// The program, arguments and invite with which to run this daemon again.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,8 +70,12 @@ impl Launch {
         let data = real_path(data).or_else(|_| absolute(data))?;
         let mut args = without_replaced_flags(args.into_iter());
         args.extend(["--data".into(), data.clone().into()]);
-        for (flag, path) in [("--config", flags.config.as_ref()), ("--invite-to", flags.settings.invite_to())]
-        {
+        let paths = [
+            ("--config", flags.config.as_ref()),
+            ("--invite-to", flags.settings.path("invite_to")),
+            ("--mail-folder", flags.settings.path("mail_folder")),
+        ];
+        for (flag, path) in paths {
             if let Some(path) = path {
                 args.extend([flag.into(), absolute(path)?.into()]);
             }

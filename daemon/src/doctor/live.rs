@@ -170,6 +170,7 @@ async fn examine_member(
         has_udp_fault: engine.udp_fault().is_some(),
         is_member_silent: isolation.is_some() || peers.iter().any(|peer| is_unexplained(peer, &gauges)),
         is_member_stopped: peers.iter().any(|peer| peer.state == MemberState::Stopped),
+        has_carrier: engine.query(|node, _, _| !node.mail().carriers().is_empty()).await?,
     };
     let online = if is_offline { None } else { Some(stats.members.online()) };
     findings.extend(members::online_count_finding(online, stats.in_sync.of, stats.unreplicated_writes));

@@ -1,6 +1,7 @@
 //! Commands to the driver, and their results.
 
 use super::requests::BuildInput;
+use crate::config::MailFolder;
 use crate::events::LogEvent;
 use crate::roster::{Names, Roster};
 use chinwag_api::{Failure, Kind, Writes};
@@ -27,6 +28,8 @@ pub(crate) enum Command {
     Compact(oneshot::Sender<Result<Compacted, DiskError>>),
     /// Return at most this many of the latest writes.
     LatestWrites(usize, oneshot::Sender<Writes>),
+    /// Use this folder for mail.
+    MailFolder(Option<MailFolder>),
     /// Announce the shutdown to the peers, and stop.
     Stop(StopMode),
 }

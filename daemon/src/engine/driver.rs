@@ -8,6 +8,7 @@ mod budgets;
 mod catalog;
 mod connections;
 mod disks;
+mod mail;
 mod relay_lookups;
 mod reroutes;
 
@@ -32,8 +33,9 @@ use chinwag_net::transport::NetEvent;
 use chinwag_node::{Event, Input, Node, Output, Reply};
 use chinwag_os::clock::{self, Timer};
 use chinwag_os::{Progress, lock};
-use chinwag_store::{DataFile, Past, Request};
+use chinwag_store::{Credentials, DataFile, Past, Request};
 use disks::DiskEvent;
+use mail::MailWork;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -50,8 +52,8 @@ const BATCH_MAX: usize = 256;
 const FRAME_SLICE_MIN: Duration = Duration::from_micros(100);
 /// The time for these frames after a pause, and so the longest delay that a burst of them causes.
 const FRAME_SLICE_MAX: Duration = Duration::from_millis(10);
-/// Time for the node to announce its shutdown to its peers.
-const GOODBYE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time for the node to leave its last letters, and then to announce its shutdown to its peers.
+const GOODBYE_TIMEOUT: Duration = Duration::from_secs(4);
 /// The interval of [`Driver::housekeeping`].
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -59,6 +61,7 @@ pub(super) struct Driver {
     node: Node,
     connections: Connections,
     disks: Disks,
+    mail: MailWork,
     authorizer: Authorizer,
     commands: mpsc::Receiver<Command>,
     roster: Roster,
@@ -124,6 +127,7 @@ impl PendingStopReasons {
 enum Wakeup {
     Network(Option<NetEvent>),
     Disk(Option<DiskEvent>),
+    Mail(Option<chinwag_node::mail::Input>),
     Command(Option<Command>),
     Deadline,
 }
@@ -133,7 +137,7 @@ impl Driver {
     pub(super) fn new(
         state: &State,
         engine: &Engine,
-        node: Node,
+        mut node: Node,
         connections: Connections,
         disks: Disks,
         commands: mpsc::Receiver<Command>,
@@ -144,7 +148,11 @@ impl Driver {
         let mut reporter = Reporter::new(state.events().clone(), state.config().log_private);
         reporter.start(node.membership(), &last_seen);
         let join_time = JoinTime::new(data_dir.joined_at(), has_just_joined);
+        let mut mail = MailWork::new(engine.credentials().map(Credentials::overlay));
+        // The node uses no carrier before its recovery, so this has no outputs.
+        node.handle(clock::now(), mail.set_folder(state.mail_folder()).into());
         Driver {
+            mail,
             roster: Roster::new(node.membership(), last_seen, join_time),
             catalog: CatalogNotifier::new(state.services().clone(), &node),
             node,
@@ -363,6 +371,7 @@ impl Driver {
             biased;
             event = self.connections.next() => Wakeup::Network(event),
             event = self.disks.next() => Wakeup::Disk(event),
+            result = self.mail.next() => Wakeup::Mail(result),
             command = self.commands.recv() => Wakeup::Command(command),
             () = deadline => Wakeup::Deadline,
         }
@@ -374,6 +383,7 @@ impl Driver {
             Wakeup::Network(None) => self.exit.failure = Some("the network task has stopped".into()),
             Wakeup::Disk(Some(event)) => self.on_disk_event(event),
             Wakeup::Disk(None) => self.exit.failure = Some("the storage thread panicked".into()),
+            Wakeup::Mail(result) => result.into_iter().for_each(|result| self.handle(clock::now(), result)),
             Wakeup::Command(Some(command)) => self.on_command(command),
             // The engine has been dropped.
             Wakeup::Command(None) => self.begin_stop(StopMode::Stop),
@@ -400,6 +410,9 @@ impl Driver {
     fn handle_results_and_commands(&mut self) {
         while let Some(event) = self.disks.try_next() {
             self.on_disk_event(event);
+        }
+        while let Some(result) = self.mail.try_next() {
+            self.handle(clock::now(), result);
         }
         for _ in 0..BATCH_MAX {
             let Ok(command) = self.commands.try_recv() else { return };
@@ -504,6 +517,10 @@ impl Driver {
             Command::LatestWrites(limit, client) => {
                 let _ = client.send(self.watch.latest(limit, self.node.gossip(), self.roster.names()));
             }
+            Command::MailFolder(folder) => {
+                let input = self.mail.set_folder(folder);
+                self.handle(now, input);
+            }
             Command::Stop(mode) => self.begin_stop(mode),
         }
     }
@@ -599,6 +616,10 @@ impl Driver {
                 }
                 self.disks.submit(Request::StoreMembers { serial, members });
             }
+            Output::MailJob { number, job } => self.mail.run(number, job),
+            Output::MailFolder { number, request } => {
+                self.mail.submit(number, self.node.membership().me(), request)
+            }
             Output::AccessChanged => self.on_access_changed(),
             Output::PersistRecords { batch, changes } => {
                 self.disks.submit(Request::CommitRecords { batch, changes });
@@ -691,7 +712,8 @@ impl Driver {
                 *lock(&self.gauges).stuck_exchanges.entry(*peer).or_default() += 1;
             }
             Event::Gossip(Gossip::Complete { .. }) => lock(&self.gauges).loss = None,
-            Event::Dht(chinwag_dht::Event::ChunkReceived { pin, bytes }) => {
+            Event::Dht(chinwag_dht::Event::ChunkReceived { pin, bytes })
+            | Event::Mail(chinwag_node::mail::Event::ChunkRead { pin, bytes }) => {
                 let chunks = &mut lock(&self.gauges).received_chunks;
                 *chunks.entry(*pin).or_default() += *bytes as u64;
                 if chunks.len() > chinwag_base::limits::LOG_PENDING_MAX {

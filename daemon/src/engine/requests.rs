@@ -8,6 +8,7 @@ use chinwag_crdt::{Dot, Op};
 use chinwag_dht::{self as dht, BlobCopies, DhtError, Outcome, RecordOp};
 use chinwag_gossip::{self as gossip, BarrierError, BarrierPurpose, Wait, WriteError, Written};
 use chinwag_membership::{self as membership, ReachResult};
+use chinwag_node::mail::{self, Whereabouts};
 use chinwag_node::queries::{EventPage, KeyQuestion, KeyReport, PageStart, TooManyQueries};
 use chinwag_node::{Input, LeaveError, Left, Reply};
 
@@ -42,6 +43,8 @@ requests! {
         -> Result<(), BarrierError> { Reply::Gossip(gossip::Reply::Barrier(result)) => result, }
     await_token = Input::Await { token: Vec<Dot>, until: Moment }
         -> Option<bool> { Reply::Visible(is_visible) => is_visible, }
+    await_sent = mail::Input::AwaitSent { token: Vec<Dot>, until: Option<Moment> }
+        -> Vec<(NodeId, Whereabouts)> { Reply::Sent(results) => results, }
     query_log = Input::QueryLog { member: NodeId, start: PageStart }
         -> Result<EventPage, TooManyQueries> { Reply::Log(result) => result, }
     query_key = Input::QueryKey { member: NodeId, question: KeyQuestion }

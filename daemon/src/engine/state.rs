@@ -9,6 +9,7 @@ use super::{
     Command, DeferredAddresses, Engine, KeyReader, Seed, StopMode, StopReason, Supervisor, stopping,
 };
 use crate::config::Config;
+use crate::config::MailFolder;
 use crate::data_dir::store_failure;
 use crate::events::bus::EventBus;
 use crate::events::{EventSink, LogEvent};
@@ -64,6 +65,7 @@ pub(crate) struct State {
     tags: Mutex<Tags>,
     health_tag: Mutex<Option<&'static str>>,
     is_metered: AtomicBool,
+    mail_folder: Mutex<Option<MailFolder>>,
     has_unpublished_services: AtomicBool,
     lan: Mutex<MdnsStatus>,
     reported: Arc<Problems>,
@@ -121,6 +123,7 @@ impl State {
             tags: Mutex::new(config.tags.clone()),
             health_tag: Mutex::default(),
             is_metered: config.metered.into(),
+            mail_folder: MailFolder::of(&config).into(),
             has_unpublished_services: AtomicBool::new(false),
             active_config: tokio::sync::Mutex::new(config.clone()),
             config,
@@ -495,6 +498,16 @@ impl State {
 
     pub(crate) fn is_metered(&self) -> bool {
         self.is_metered.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn mail_folder(&self) -> Option<MailFolder> {
+        lock(&self.mail_folder).clone()
+    }
+
+    /// Also makes the node list the folder at once, if it is the same.
+    pub(crate) async fn set_mail_folder(&self, folder: Option<MailFolder>) -> Result<(), Failure> {
+        lock(&self.mail_folder).clone_from(&folder);
+        Ok(self.engine().await?.send(Command::MailFolder(folder))?)
     }
 
     async fn gossip_tags(&self) -> Result<(), Failure> {

@@ -19,6 +19,7 @@ mod absences;
 mod describe;
 mod effect;
 mod known;
+mod mail;
 mod moves;
 mod probes;
 mod records;
@@ -126,6 +127,7 @@ impl Reporter {
                 self.writes
                     .log((now, at), Describer::new(roster.names(), self.is_private).record_event(event));
             }
+            Event::Mail(event) => self.writes.log((now, at), mail::line(event, node, roster.names())),
             Event::FrameRefused { from, lane, why } => {
                 let peer = roster.names().label(from);
                 let lane = Some(format!("{lane:?}").to_lowercase());

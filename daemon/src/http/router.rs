@@ -83,8 +83,10 @@ fn member_routes() -> Router<Api> {
         .route(paths::RELAYS, get(async |d: Daemon| json(relays::list(&d).await)))
         .route(
             &format!("{}/{{*address}}", paths::RELAYS),
-            axum::routing::put(async |d: Daemon, Segment(at): Segment| json(relays::add(&d, &at).await))
-                .delete(async |d: Daemon, Segment(at): Segment| json(relays::remove(&d, &at).await)),
+            axum::routing::put(async |d: Daemon, Segment(at): Segment, Query(q)| {
+                json(relays::add(&d, &at, q).await)
+            })
+            .delete(async |d: Daemon, Segment(at): Segment| json(relays::remove(&d, &at).await)),
         )
         .route(paths::MEMBERS, get(list_members))
         .route(paths::REACH, get(async |d: Daemon| json(reach::reach(&d).await)))

@@ -1,7 +1,7 @@
-//! Listing and reloading the settings. The log filter, the tags and `metered` change at once;
+//! Listing and reloading the settings. The log filter, the tags, `metered` and the folder for mail change at once;
 //! other settings need a restart.
 
-use crate::config::Config;
+use crate::config::{Config, MailFolder};
 use crate::engine::State;
 use crate::engine::problem::{Problem, ProblemKind};
 use crate::events::{LogEvent, log};
@@ -58,6 +58,12 @@ pub(crate) async fn reload(state: &State) -> Result<Settings, Failure> {
         state.set_metered(next.metered).await?;
         active.metered = next.metered;
     }
+
+    if next.mail_folder.is_some() || active.mail_folder.is_some() {
+        state.set_mail_folder(MailFolder::of(&next)).await?;
+    }
+    active.mail_folder.clone_from(&next.mail_folder);
+    active.mail_max = next.mail_max;
 
     events.emit(LogEvent::ConfigReloaded { log: active.log.to_string() });
     let settings = compare(state, &active, &next);

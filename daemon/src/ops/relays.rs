@@ -5,7 +5,7 @@ use crate::ops::keys::reader;
 use crate::ops::keys::write::commit;
 use crate::ops::members::connect::is_invite;
 use crate::roster::Names;
-use chinwag_api::{Failure, Kind, Relay, RelayState, Relays};
+use chinwag_api::{Failure, Kind, Relay, RelayQuery, RelayState, Relays};
 use chinwag_base::key::printable;
 use chinwag_base::limits::RELAYS_MAX;
 use chinwag_base::relay::{RelayAddress, RelayCode};
@@ -38,7 +38,7 @@ pub(crate) async fn list(state: &State) -> Result<Relays, Failure> {
     Ok(Relays { relays: examine(&engine).await?.into_iter().map(|examined| examined.relay).collect() })
 }
 
-pub(crate) async fn add(state: &State, address: &str) -> Result<Relay, Failure> {
+pub(crate) async fn add(state: &State, address: &str, query: RelayQuery) -> Result<Relay, Failure> {
     // All members would store an invite that is taken for a name, and send it to their resolvers.
     if is_invite(address) {
         let message = "this looks like an invite or a code, and not like the address of a server";
@@ -50,8 +50,7 @@ pub(crate) async fn add(state: &State, address: &str) -> Result<Relay, Failure> 
 
     delete_strays(state, &engine).await?;
     let wanted = address.clone();
-    if engine.query(move |node, _, _| needs_write(node, &wanted)).await?? {
-        let value = Value::new(Vec::new()).expect("a value, because it is empty");
+    if let Some(value) = engine.query(move |node, _, _| value_to_write(node, &wanted, query.mail)).await?? {
         commit(state, vec![Op::Set { key: relays::key(&address), value }], Wait::Local, None).await?;
     }
     let added = find(&engine, &address).await?;
@@ -74,18 +73,26 @@ fn deletion(key: Key) -> Op {
     Op::IfPresent { op: Box::new(Op::Delete { key, kind: Some(chinwag_crdt::Kind::Register) }) }
 }
 
-/// Whether the relay's key must be written. That of a former member is, so that this member stands for it.
-fn needs_write(node: &Node, address: &RelayAddress) -> Result<bool, Failure> {
+/// `None` if the relay's key can stay. That of a former member is written again, so that this member stands for it.
+fn value_to_write(
+    node: &Node,
+    address: &RelayAddress,
+    has_mail: Option<bool>,
+) -> Result<Option<Value>, Failure> {
     let listed = relays::listed(reader::unchecked(node));
     if let Some(relay) = listed.iter().find(|relay| relay.address == *address) {
-        return Ok(!relay.added_by.iter().all(|author| node.membership().is_member(author)));
+        let has_mail = has_mail.unwrap_or(relay.has_mail);
+        let is_by_members = relay.added_by.iter().all(|author| node.membership().is_member(author));
+        return Ok((!is_by_members || has_mail != relay.has_mail).then(|| relays::value(has_mail)));
     }
     if listed.len() >= RELAYS_MAX {
         return Err(Failure::new(Kind::Refused, format!("an overlay has at most {RELAYS_MAX} relays"))
             .because("each member stays connected to all of them")
             .hint("chinwag relay list    shows them, and `chinwag relay remove` makes room"));
     }
-    Ok(true)
+    // A member that lacks keys may be repairing a known relay, which must not get mail by that.
+    let is_new = reader::unchecked(node).integrity().may_read_all();
+    Ok(Some(relays::value(has_mail.unwrap_or(is_new))))
 }
 
 pub(crate) async fn remove(state: &State, address: &str) -> Result<Relay, Failure> {
@@ -153,7 +160,7 @@ pub(crate) async fn examine(engine: &Engine) -> Result<Vec<ExaminedRelay>, Failu
         let mut listed = relays::listed(reader::unchecked(node));
         for address in node.remembered_relays().iter().chain(node.invited_relay()) {
             if listed.iter().all(|relay| relay.address != *address) {
-                listed.push(ListedRelay { address: address.clone(), added_by: Vec::new() });
+                listed.push(ListedRelay { address: address.clone(), added_by: Vec::new(), has_mail: false });
             }
         }
         Vec::from_iter(listed.into_iter().map(|listed| describe(node, names, listed)))
@@ -176,7 +183,7 @@ pub(crate) async fn examine(engine: &Engine) -> Result<Vec<ExaminedRelay>, Failu
 }
 
 fn describe(node: &Node, names: &Names, listed: ListedRelay) -> (NodeId, RelayAddress, Relay) {
-    let ListedRelay { address, added_by } = listed;
+    let ListedRelay { address, added_by, has_mail } = listed;
     let membership = node.membership();
     let id = address.keypair(membership.overlay()).id();
     let state = match membership.relays().find(|relay| relay.id == id).map(|relay| relay.state) {
@@ -199,6 +206,7 @@ fn describe(node: &Node, names: &Names, listed: ListedRelay) -> (NodeId, RelayAd
         code: RelayCode { overlay: membership.overlay(), address: address.clone() }.to_string(),
         added_by_evicted: added_by.iter().any(|id| membership.access_list().eviction(id).is_some()),
         added_by: sorted_labels(added_by),
+        mail: has_mail,
         state,
         connected_at: None,
         rtt_ms: rtt.map(|rtt| rtt.as_millis() as u64),

@@ -12,13 +12,14 @@
 //! 2. **A member that may be about to connect**, for three seconds after a start or a pause.
 //! 3. **A member that has just connected and still counts as offline**, because a connection precedes the news
 //!    that its member is alive.
+//! 4. **A member whose letters aren't applied yet**, and each member while a carrier of mail is being listed.
 //!
 //! The rest depends on the [`BarrierPurpose`]:
 //!
-//! 4. **A decision** also waits for the entries that have arrived before it, and are on their way to the local
+//! 5. **A decision** also waits for the entries that have arrived before it, and are on their way to the local
 //!    disk. If no member is connected, it asks for a search ([`Output::Search`]), and waits for its end.
-//! 5. **A removal** waits for three seconds at most, and then learns which connected members it has waited for
-//!    in vain. Later removals learn that at once, so a long state transfer delays a script only once.
+//! 6. **A removal** waits for three seconds at most, and then learns which connected members and senders it has
+//!    waited for in vain. Later removals learn that at once, so a long state transfer delays a script only once.
 //!
 //! So a node that reaches no member passes the barrier, and decides alone. A barrier is no lock: it doesn't
 //! see a write that another member makes at the same moment.
@@ -26,7 +27,7 @@
 use crate::context::Context;
 use crate::spans::Spans;
 use crate::state::State;
-use crate::{BarrierError, BarrierPurpose, Member, Output, Reply, RequestId};
+use crate::{BarrierError, BarrierPurpose, Member, Output, Reply, RequestId, UnreadMail};
 use chinwag_base::limits::{MEMBER_WAIT_MS, WAITS_MAX};
 use chinwag_base::{MemberState, Moment, NodeId};
 use chinwag_crdt::Dot;
@@ -75,6 +76,7 @@ pub(crate) struct Barriers {
     reconnects_until: Option<Moment>,
     /// Until this time, rule 3 applies.
     returns_until: Option<Moment>,
+    mail: UnreadMail,
 }
 
 impl Barriers {
@@ -114,6 +116,10 @@ impl Barriers {
     pub(crate) fn on_peer_connected(&mut self, now: Moment, peer: NodeId) {
         self.returns_until = Some(now + MEMBER_WAIT);
         self.overdue.remove(&peer);
+    }
+
+    pub(crate) fn set_unread_mail(&mut self, mail: UnreadMail) {
+        self.mail = mail;
     }
 
     pub(crate) fn on_search_ended(&mut self) {
@@ -165,7 +171,8 @@ impl Barriers {
         let now = cx.now();
         self.reconnects_until.take_if(|until| *until <= now);
         self.returns_until.take_if(|until| *until <= now);
-        self.overdue.retain(|id| !is_current(*id) && state.peers().contains_key(id));
+        let is_within_reach = |id: &NodeId| state.peers().contains_key(id) || self.mail.senders.contains(id);
+        self.overdue.retain(|id| !is_current(*id) && is_within_reach(id));
         self.awaited.clear();
         if self.waiting.is_empty() {
             return;
@@ -173,11 +180,12 @@ impl Barriers {
 
         self.awaited = self.members_to_await(state, is_current).collect();
         let is_alone = !state.peers().keys().any(|id| state.members().is_awaited(*id));
-        let Barriers { waiting, awaited, overdue, .. } = self;
-        waiting.retain(|request, client| {
+        self.waiting.retain(|request, client| {
             let result = match client {
-                Client::Decision(decision) => decision.advance(cx, state, backlog, awaited, is_alone),
-                Client::Removal(removal) => removal.advance(now, state, awaited, overdue),
+                Client::Decision(decision) => decision.advance(cx, state, backlog, &self.awaited, is_alone),
+                Client::Removal(removal) => {
+                    removal.advance(now, is_within_reach, &self.awaited, &mut self.overdue)
+                }
             };
             let Some(result) = result else { return true };
             cx.reply(*request, Reply::Barrier(result));
@@ -187,6 +195,10 @@ impl Barriers {
 
     fn may_answer(&self, state: &State, member: &Member) -> bool {
         let is_connected = state.peers().contains_key(&member.node);
+        // Rule 4.
+        if self.mail.is_unlisted || self.mail.senders.contains(&member.node) {
+            return true;
+        }
         // Rule 3.
         if !member.state.is_online() {
             return is_connected && self.returns_until.is_some();
@@ -201,7 +213,7 @@ impl Barriers {
 }
 
 impl Decision {
-    /// Applies rule 4. Returns the answer once the wait is over.
+    /// Applies rule 5. Returns the answer once the wait is over.
     fn advance(
         &mut self,
         cx: &mut Context,
@@ -234,11 +246,11 @@ impl Decision {
 }
 
 impl Removal {
-    /// Applies rule 5. Returns the answer once the wait is over.
+    /// Applies rule 6. Returns the answer once the wait is over.
     fn advance(
         &self,
         now: Moment,
-        state: &State,
+        is_within_reach: impl Fn(&NodeId) -> bool,
         awaited: &[NodeId],
         overdue: &mut BTreeSet<NodeId>,
     ) -> Option<Result<(), BarrierError>> {
@@ -248,7 +260,7 @@ impl Removal {
         let mut behind = awaited.to_vec();
         if !self.is_hurried {
             // A member that hasn't connected in that time is out of reach.
-            behind.retain(|id| state.peers().contains_key(id));
+            behind.retain(is_within_reach);
             overdue.extend(&behind);
         }
         Some(if behind.is_empty() { Ok(()) } else { Err(BarrierError::TimedOut { awaited: behind }) })

@@ -184,7 +184,7 @@ impl CatchUp {
                 open.sources.insert(from);
                 open.by_cells |= matches!(path, Path::Transferred { .. });
             }
-            Path::Local | Path::Pushed { .. } | Path::Relayed { .. } => {
+            Path::Local | Path::Pushed { .. } | Path::Relayed { .. } | Path::Mailed { .. } => {
                 if let Some(dot) = dot {
                     open.baseline.insert(dot);
                 }

@@ -38,6 +38,13 @@ impl Gossip {
         writes
     }
 
+    /// Whether any of `writes` waits for the disk.
+    pub fn has_queued_any_of(&self, writes: &Clock) -> bool {
+        let mut queued = Clock::new();
+        self.commits.backlog().dots.add_to(&mut queued);
+        !queued.intersection(writes).is_empty()
+    }
+
     /// Whether any of `writes` has yet to cross the network. A write that waits for the disk doesn't count,
     /// nor does one that this node refuses.
     pub fn needs_any_of(&self, writes: &Clock) -> bool {

@@ -148,6 +148,12 @@ impl Gossip {
 
     /// Queues the bundles that the peer `from` has sent from its log.
     pub(super) fn on_fetched(&mut self, from: NodeId, bundles: Vec<Arc<Bundle>>) {
+        let dropped = self.enqueue_in_order(bundles, Path::Synced { from });
+        self.anti_entropy.on_queue_overflow(&mut self.cx, from, dropped);
+    }
+
+    /// Queues bundles that are in the order of a member's log. Returns the number of entries that didn't fit.
+    pub(super) fn enqueue_in_order(&mut self, bundles: Vec<Arc<Bundle>>, path: Path) -> usize {
         let mut dropped = 0;
         for bundle in bundles {
             if self.is_known(&bundle) {
@@ -159,17 +165,18 @@ impl Gossip {
                 continue;
             }
 
-            self.catch_up.expect_return(&mut self.cx, &self.state, bundle.author());
+            if let Path::Synced { .. } = path {
+                self.catch_up.expect_return(&mut self.cx, &self.state, bundle.author());
+            }
 
             let entries = bundle.entries().len();
-            let received = ReceivedBundle { bundle, path: Path::Synced { from }, after: After::default() };
+            let received = ReceivedBundle { bundle, path, after: After::default() };
             // A later bundle may follow a dropped one, so it is dropped too, even if it would fit.
             if dropped > 0 || !self.enqueue(received) {
                 dropped += entries;
             }
         }
-
-        self.anti_entropy.on_queue_overflow(&mut self.cx, from, dropped);
+        dropped
     }
 
     /// Queues the held bundles whose past has arrived, and forgets those that have arrived in another way.
@@ -212,7 +219,7 @@ impl Gossip {
             }
             // The sender may have been evicted hours ago.
             let is_from_member =
-                received.path.peer().is_some_and(|id| self.state.members().get(id).is_some());
+                received.path.sender().is_some_and(|id| self.state.members().get(id).is_some());
             // The later bundles may follow this one, so they are fetched again with it.
             if !is_from_member || self.is_unwanted(&received.bundle) || !self.enqueue(received) {
                 return;

@@ -1,6 +1,6 @@
 //! The table of what each member has, whether it is connected or not: one [`Row`] for each.
 //!
-//! Three sources fill it. A connection leaves the member's own word when it ends. The echo (`agreement/echo`)
+//! Four sources fill it. A connection leaves the member's own word when it ends, and so does a letter. The echo (`agreement/echo`)
 //! sets bits. And the peers pass on their rows of absent members (`agreement/matrix_exchange`). The other
 //! components read it through [`knowledge`](super::knowledge), which says what each source is trusted for. The
 //! crate's documentation explains the [terms](crate#terms).

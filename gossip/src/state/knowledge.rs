@@ -4,7 +4,7 @@
 //! | view | its source | it may |
 //! |---|---|---|
 //! | [`Live`] | the member has said it on the current connection | end a wait, a leave or a recovery |
-//! | [`Kept`] | the member has said it, also on an earlier connection | count the writes that are only here |
+//! | [`Kept`] | the member has said it, also on an earlier connection or in a letter | count the writes that are only here; choose those to mail |
 //! | [`Shown`] | any member has said it | be shown to a person |
 //!
 //! Suppose that bob acknowledges ada's writes 1 to 7 and closes his laptop, and that she then makes write 8.
@@ -21,7 +21,7 @@ use super::State;
 use crate::state::holdings::common_prefix;
 use crate::state::holdings::row::{MatrixRow, Row, is_later};
 use crate::state::peer::Peer;
-use chinwag_base::{MemberState, NodeId, WallTime};
+use chinwag_base::{Generation, MemberState, NodeId, WallTime};
 use chinwag_crdt::{Clock, Dot};
 
 /// What a member has said on its current connection.
@@ -32,7 +32,7 @@ pub struct Live<'a> {
     peer: &'a Peer,
 }
 
-/// What a member has said itself, on any connection.
+/// What a member has said itself, on any connection or in a letter.
 #[derive(Clone, Copy)]
 pub struct Kept<'a> {
     state: &'a State,
@@ -59,6 +59,11 @@ impl<'a> Live<'a> {
         self.peer.known_clock()
     }
 
+    /// Whether the member has acknowledged the write `dot`, and all earlier ones of its writer.
+    pub fn has(self, dot: Dot) -> bool {
+        self.clock().base(dot.replica) >= dot.counter
+    }
+
     /// Whether the member's last summary equals the local one, however old it may be.
     pub(crate) fn is_in_sync(self) -> bool {
         self.peer.is_in_sync(self.state.replica())
@@ -82,8 +87,13 @@ impl<'a> Live<'a> {
 
 impl Kept<'_> {
     /// The writes that the member has acknowledged.
-    pub(crate) fn clock(self) -> Clock {
+    pub fn clock(self) -> Clock {
         self.row.own_word(self.peer, self.state.replica().clock())
+    }
+
+    /// The process of the member that has last reported its whole clock.
+    pub fn generation(self) -> Generation {
+        self.row.seen().generation
     }
 
     /// When this node has last seen the member, by the local wall clock.
@@ -94,7 +104,7 @@ impl Kept<'_> {
 
 impl Shown<'_> {
     /// The writes that the member has; `None` if no member has reported its clock.
-    pub(crate) fn clock(self) -> Option<Clock> {
+    pub fn clock(self) -> Option<Clock> {
         let mut clocks = self.row.shown_clocks(self.peer);
         let mut union = clocks.next()?.clone();
         clocks.for_each(|clock| union.merge(clock));

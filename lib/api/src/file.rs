@@ -103,6 +103,12 @@ pub struct FileStored {
     /// The names of the members that did not answer, and were not waited for because they are not alive.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub silent: Vec<String>,
+    /// After a wait for the mail, where the file is on its way to each other member.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sent: Vec<crate::Delivery>,
+    /// Why the mail doesn't simply take the file to the offline members.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mail_note: Option<String>,
     /// The duration of the request.
     pub after_ms: f64,
     /// The expiry time; absent if the file is kept until it is removed.

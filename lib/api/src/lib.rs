@@ -44,7 +44,7 @@
 //! | `POST /v1/join` [`JoinRequest`] | [`JoinReply`] |
 //! | `POST /v1/connect` [`ConnectRequest`] | [`ConnectReply`] |
 //! | `GET /v1/relays` | [`Relays`] |
-//! | `PUT /v1/relays/ADDRESS`, `DELETE /v1/relays/ADDRESS` | [`Relay`] |
+//! | `PUT /v1/relays/ADDRESS?mail=`, `DELETE /v1/relays/ADDRESS` | [`Relay`] |
 //! | `GET /v1/leave` | [`PendingHandoff`] |
 //! | `POST /v1/leave` [`LeaveRequest`] | [`LeaveReply`] |
 //! | `POST /v1/stop` [`StopRequest`] | [`StopReply`] |
@@ -115,6 +115,7 @@ pub mod leave;
 pub mod lines;
 pub mod log;
 pub mod loss;
+pub mod mail;
 pub mod member;
 pub mod overlay;
 pub mod past;
@@ -177,6 +178,7 @@ pub use lab::LabCut;
 pub use leave::{LeaveReply, LeaveRequest, PendingHandoff, SoleVersion};
 pub use log::{LogPage, LogQuery};
 pub use loss::{AcceptLossQuery, LossAccepted, SavedFile};
+pub use mail::{Delivery, Mail, Place};
 pub use member::{FormerMember, Member, MemberState, Members, MembersQuery, RemovalReason, Via};
 pub use overlay::{
     ConnectReply, ConnectRequest, InitReply, InitRequest, InviteReply, InviteRequest, Inviter, JoinReply,
@@ -184,7 +186,7 @@ pub use overlay::{
 };
 pub use past::{FileChange, KeyChange, KeyChanges, KeyChangesQuery, Past, PastCleared, PastWrite};
 pub use reach::{Reach, ReachAnswer, ReachFailure, ReachMember, UnreachableMember};
-pub use relay::{Relay, RelayState, Relays};
+pub use relay::{Relay, RelayQuery, RelayState, Relays};
 pub use room::{NoRoom, Room};
 pub use schema::{Schema, escape_unprintable, from_json, to_json, to_printable_json};
 pub use service::{

@@ -99,6 +99,9 @@ pub struct InviteReply {
     /// The relay in the token, through which the invite works from anywhere while it is connected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub relay: Option<crate::Relay>,
+    /// What the mail loses when the invite is used up.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mail_note: Option<String>,
 }
 
 /// `POST /v1/join`: joins an overlay with an invite.

@@ -22,6 +22,9 @@ pub struct Relay {
     /// Whether one of them has been evicted since, so that the relay may be a thief's.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub added_by_evicted: bool,
+    /// Whether members leave mail there.
+    #[serde(default)]
+    pub mail: bool,
     /// This daemon's connection to the relay.
     pub state: RelayState,
     /// The IP address and the transport of that connection.
@@ -36,6 +39,15 @@ pub struct Relay {
     /// Why the last dial has failed, if the relay is `unreachable`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
+}
+
+/// The query of `PUT /v1/relays/ADDRESS`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RelayQuery {
+    /// Whether members leave mail there. If absent, a new relay gets mail, and a known one stays as it is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mail: Option<bool>,
 }
 
 /// The state of the connection to a relay.

@@ -96,6 +96,9 @@ pub struct Status {
     /// This daemon and the connected members that are receiving the chunks of a file.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub receiving: Vec<Receiving>,
+    /// What waits for absent members; absent without a relay or a folder for mail.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mail: Option<crate::Mail>,
     /// Whether the setting `metered` is on: this daemon accepts no chunks, and starts no handoff.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub metered: bool,

@@ -60,6 +60,8 @@ pub enum TracePath {
     Synced,
     /// A state transfer included the write.
     Transferred,
+    /// The member read the write in a letter.
+    Mailed,
     /// The member has the write, but no longer has a record of how the write arrived.
     Forgotten,
     /// The member does not have the write.
@@ -70,6 +72,8 @@ pub enum TracePath {
     Unconnected,
     /// The member is down or stopped, and has not confirmed the write.
     Offline,
+    /// The member is down or stopped, and a letter with the write waits for it.
+    Left,
     /// The member is down or stopped, and made or confirmed the write before it went offline.
     OfflineHolds,
 }

@@ -397,7 +397,8 @@ impl FromStr for Condition {
     }
 }
 
-/// The members that must store a write. As JSON it is `"all"`, `"majority"`, `"online"` or a number.
+/// The members that must store a write. As JSON it is `"all"`, `"majority"`, `"online"`, `"sent"` or a
+/// number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, derive_more::Display)]
 #[display(rename_all = "lowercase")]
 #[non_exhaustive]
@@ -408,13 +409,15 @@ pub enum Wait {
     All,
     /// The members that are online at the time of the write, which may be the writer alone.
     Online,
+    /// Each other member has the write, or gets it by mail. Without mail this is [`Wait::All`].
+    Sent,
     /// This number of members, including the writer.
     Members(u32),
 }
 
 /// The error for text that doesn't parse as a [`Wait`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("expected all, majority, online or a number of members")]
+#[error("expected all, majority, online, sent or a number of members")]
 pub struct WaitError;
 
 impl FromStr for Wait {
@@ -424,6 +427,7 @@ impl FromStr for Wait {
             "majority" => Ok(Wait::Majority),
             "all" => Ok(Wait::All),
             "online" => Ok(Wait::Online),
+            "sent" => Ok(Wait::Sent),
             number => number.parse().map(Wait::Members).map_err(|_| WaitError),
         }
     }
@@ -441,7 +445,10 @@ impl Serialize for Wait {
 impl<'de> Deserialize<'de> for Wait {
     fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
         #[derive(Deserialize)]
-        #[serde(untagged, expecting = "expected \"all\", \"majority\", \"online\" or a number of members")]
+        #[serde(
+            untagged,
+            expecting = "expected \"all\", \"majority\", \"online\", \"sent\" or a number of members"
+        )]
         enum Form {
             Members(u32),
             Word(String),
@@ -470,6 +477,9 @@ pub struct WriteReply {
     /// stopped waiting for.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lacking: Vec<crate::ReachMember>,
+    /// After a wait for the mail, where the write is on its way to each other member.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sent: Vec<crate::Delivery>,
     /// The duration of the request, including the wait.
     pub after_ms: f64,
     /// The outcome of each operation, in order.

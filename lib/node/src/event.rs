@@ -1,7 +1,7 @@
 //! All events of a node: the one stream that feeds logs, `watch`, the API and the simulator's checkers.
 //!
 //! Most events come from one of the three protocols, such as "bob is down" from membership. The node adds
-//! only one of its own, for a received message (a *frame*) that it passes to none of them.
+//! those of the mail, and one for a received message (a *frame*) that it passes to none of them.
 
 use crate::wire::WireError;
 use chinwag_base::{Lane, NodeId};
@@ -12,6 +12,7 @@ pub enum Event {
     Membership(chinwag_membership::Event),
     Gossip(chinwag_gossip::Event),
     Dht(chinwag_dht::Event),
+    Mail(crate::mail::Event),
     FrameRefused { from: NodeId, lane: Lane, why: FrameError },
 }
 

@@ -45,7 +45,7 @@ pub use version::{FileVersion, FileWrite};
 
 use chinwag_base::limits::{BATCH_OPS_MAX, REPLACED_VERSIONS_MAX};
 use chinwag_base::{BlobHash, FileName, Key, Value};
-use chinwag_crdt::{Clock, Op, Replica};
+use chinwag_crdt::{Clock, Dot, Op, Replica};
 use std::collections::BTreeSet;
 use version::{PREFIX, Phase, StoredVersion, interrupted_prefix_of, name_in, prefix_of};
 
@@ -106,6 +106,17 @@ pub fn may_have_lost(replica: &Replica, name: &FileName) -> bool {
 pub fn list_stored(replica: &Replica, is_removed: bool) -> Vec<FileVersion> {
     let versions = StoredVersion::all(replica, PREFIX).filter(|version| version.is_removed() == is_removed);
     versions.map(StoredVersion::into_file).collect()
+}
+
+/// Whether any version of a file is stored, also an unfinished or a removed one.
+pub(crate) fn has_any(replica: &Replica) -> bool {
+    replica.stored_registers(PREFIX).next().is_some()
+}
+
+/// The pins of the puts that haven't finished.
+pub(crate) fn unfinished_pins(replica: &Replica) -> Vec<Dot> {
+    let siblings = replica.stored_registers(PREFIX).flat_map(|(_, siblings)| siblings);
+    siblings.filter(|it| Phase::decode(&it.value) == Some(Phase::Uploading)).map(|it| it.dot).collect()
 }
 
 /// The named files whose name was written by a write that `known` doesn't cover.

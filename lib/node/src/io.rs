@@ -7,6 +7,7 @@
 
 use crate::event::Event;
 use crate::leave::{LeaveError, Left};
+use crate::mail::{self, Whereabouts};
 use crate::queries::{EventPage, KeyQuestion, KeyReport, PageStart, TooManyQueries};
 use chinwag_base::relay::RelayAddress;
 use chinwag_base::{Address, Grant, Lane, Moment, NodeId, RequestId, WallTime};
@@ -148,6 +149,8 @@ pub enum Input {
     /// An input for the DHT core: a client's request, or the end of a commit or of a read.
     #[from]
     Dht(chinwag_dht::Input),
+    #[from]
+    Mail(mail::Input),
 }
 
 /// An output of the node: a frame, a dial, a disk operation, a reply or an event.
@@ -229,6 +232,11 @@ pub enum Output {
     /// Atomically replace the stored snapshot of members and access list, then answer the membership with
     /// `Stored`. An older snapshot that still waits for the disk may be skipped.
     Store { serial: u64, members: Arc<StoredMembers> },
+    /// Run this job on any thread, then answer with [`mail::Input::Done`].
+    MailJob { number: u64, job: Box<mail::Job> },
+    /// Carry out this request in the folder for mail, after the earlier ones, then answer with
+    /// [`mail::Input::FolderAnswer`].
+    MailFolder { number: u64, request: chinwag_base::mail::Request },
     /// The access list has changed, which may change the set of peers that are allowed to connect.
     AccessChanged,
     /// The answer to a client's request.
@@ -250,6 +258,8 @@ pub enum Reply {
     Log(Result<EventPage, TooManyQueries>),
     /// Another member's value of a key.
     Key(Result<KeyReport, TooManyQueries>),
+    /// Where the awaited write is on its way to each other member.
+    Sent(Vec<(NodeId, Whereabouts)>),
     Membership(chinwag_membership::Reply),
     Gossip(chinwag_gossip::Reply),
     Dht(chinwag_dht::Reply),

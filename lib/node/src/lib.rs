@@ -3,7 +3,7 @@
 //! The node composes `membership` (live members), `gossip` with `crdt` (replicated state) and `dht`
 //! (records). These crates don't import each other: this crate passes information between them, and encodes
 //! all their messages with the common codec [`wire`]. [`files`] builds on two of them: names are in the
-//! replicated state, and chunks in the DHT.
+//! replicated state, and chunks in the DHT. [`mail`] builds on all three, for members that are never online together.
 //!
 //! A node is itself a [`Core`](chinwag_base::Core). The daemon runs it with sockets, a disk and a clock; the
 //! simulator runs the same type without them.
@@ -30,6 +30,7 @@ mod io;
 mod keys_first;
 pub mod lanes;
 mod leave;
+pub mod mail;
 mod member_feed;
 mod node;
 mod pending_reads;

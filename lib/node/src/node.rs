@@ -8,6 +8,7 @@
 
 mod clients;
 mod connections;
+mod mail;
 mod outputs;
 
 use crate::admitted::AdmittedPeers;
@@ -15,6 +16,7 @@ use crate::files::{self, FileVersion, PinReview};
 use crate::io::{Ages, Config, Identity, Input, Output, Recovered, Reply};
 use crate::keys_first::KeysFirst;
 use crate::leave::{Leave, SoleCopies};
+use crate::mail::Mail;
 use crate::member_feed::MemberFeed;
 use crate::pending_reads::PendingReads;
 use crate::queries::{self, Queries, Question};
@@ -38,6 +40,7 @@ pub struct Node {
     outputs: VecDeque<Output>,
     admitted: AdmittedPeers,
     relays: RelayList,
+    mail: Mail,
     pending_reads: PendingReads,
     queries: Queries,
     feed: MemberFeed,
@@ -88,6 +91,12 @@ impl Node {
         let own_leave = recovered.members.own_leave.clone().filter(|leave| leave.node() == replica.node);
 
         let mut node = Node {
+            mail: Mail::new(
+                me.keypair.clone(),
+                config.verifier.clone(),
+                config.decode_manifest,
+                config.dht.owners,
+            ),
             membership: Membership::new(config.membership, me, recovered.members, seed, now),
             gossip: Gossip::new(
                 config.gossip,
@@ -165,6 +174,7 @@ impl Node {
         self.gossip = gossip;
         self.pins.start(self.gossip.replica(), &self.dht);
         self.feed = MemberFeed::default();
+        self.mail.wake();
         self.feed.pass_changes(now, &mut self.membership, &mut self.gossip, &mut self.dht);
         self.update_relays(now);
         self.gossip.handle(now, chinwag_gossip::Input::Wall(wall));
@@ -205,20 +215,25 @@ impl Core for Node {
                 self.probe_awaited_members(now);
             }
             Input::Frame { from, bytes, .. } if self.is_connected_relay(&from) => {
-                let message = FromRelay::decode(&bytes);
-                self.membership.handle(now, chinwag_membership::Input::RelayMessage { from, message });
+                self.on_relay_frame(now, from, FromRelay::decode(&bytes));
             }
             Input::DecodedFrame { from, .. } if self.is_connected_relay(&from) => {
-                self.membership.handle(now, chinwag_membership::Input::RelayMessage { from, message: None });
+                self.on_relay_frame(now, from, None)
+            }
+            Input::PartialFrame { from, .. } if self.is_connected_relay(&from) => {
+                self.on_relay_progress(now, from)
             }
             Input::RelayConnected { relay } => {
                 self.membership.handle(now, chinwag_membership::Input::RelayConnected { relay });
+                self.mail.on_relay_connection(relay);
             }
             Input::ConnectionReplaced { peer } if self.is_connected_relay(&peer) => {
                 self.membership.handle(now, chinwag_membership::Input::ConnectionReplaced { peer });
+                self.mail.on_relay_connection(peer);
             }
             Input::Disconnected { peer, reason } if self.is_connected_relay(&peer) => {
                 self.membership.handle(now, chinwag_membership::Input::Disconnected { peer, reason });
+                self.mail.on_relay_connection(peer);
             }
             Input::InvitedThrough(address) => {
                 self.relays.add_invited(now, address);
@@ -246,7 +261,7 @@ impl Core for Node {
             Input::SendRefused { to, lane: Lane::Bulk, slot: DHT_SLOT } => {
                 self.dht.handle(now, chinwag_dht::Input::SendRefused { to });
             }
-            // A relay server that reads nothing is closed for its silence.
+            // A relay server that reads nothing is closed for its silence, and a request for mail times out.
             Input::SendRefused { to, .. } if self.is_connected_relay(&to) => {}
             // The client's request times out.
             Input::SendRefused { lane: Lane::Bulk, slot: QUERY_SLOT, .. } => {}
@@ -259,6 +274,7 @@ impl Core for Node {
                 self.sightings.on_wall(now, wall, &self.membership, &mut self.gossip);
                 // The replica may have become complete, or the time of a removed server may have ended.
                 self.update_relays(now);
+                self.mail.wake();
                 // Before the recovery the replica is empty, so it shows no pins. The review continues during
                 // the handoff of a leave, or this node would offer the chunks of a purged file.
                 if self.is_recovered() && !self.has_sent_leave() {
@@ -301,6 +317,7 @@ impl Core for Node {
                 self.dht.handle(now, input);
                 self.set_tags(now, self.membership.record().statement().tags.clone());
             }
+            Input::Membership(chinwag_membership::Input::Stop) => self.stop(now),
             Input::Membership(input) => self.membership.handle(now, input),
             Input::Gossip(input) => {
                 // A member that has just failed, or whose path is cut, would keep this request waiting. So
@@ -313,6 +330,14 @@ impl Core for Node {
                 self.gossip.handle(now, input);
             }
             Input::Dht(input) => self.pass_to_dht(now, input),
+            Input::Mail(input) => self.on_mail_input(now, input),
+        }
+
+        if let Some(member) = contact {
+            self.mail.on_contact(member);
+        }
+        if self.mail.awaits_cores() {
+            self.mail.wake();
         }
 
         if self.leave.as_ref().is_some_and(|leave| !leave.is_sent()) {
@@ -341,6 +366,7 @@ impl Core for Node {
             self.pending_reads.next_deadline(),
             self.queries.next_deadline(),
             self.keys_first.next_deadline(),
+            self.mail.next_deadline(),
             self.awaited_since.map(|since| since + AWAITED_PROBE_DELAY),
         ];
         Moment::earliest(&deadlines)

@@ -1,7 +1,7 @@
 //! The list of the overlay's relay servers.
 //!
-//! Each server is a register `_chinwag/relays/ADDRESS`, so it reaches all members like any other write. A
-//! member uses the first [`RELAYS_MAX`], and for a while some others:
+//! Each server is a register `_chinwag/relays/ADDRESS`, so it reaches all members like any other write. Its value
+//! says whether the members leave [mail](crate::mail) there. A member uses the first [`RELAYS_MAX`], and for a while some others:
 //!
 //! - The driver keeps a *copy* of the list outside the store, which `join` begins with the invite's server.
 //!   A member that is new, or has lost its store, needs a server to get the keys. So it uses the copy until
@@ -11,11 +11,12 @@
 
 use chinwag_base::limits::{BATCH_OPS_MAX, RELAYS_MAX};
 use chinwag_base::relay::RelayAddress;
-use chinwag_base::{Key, Moment, NodeId};
+use chinwag_base::{Key, Moment, NodeId, Value};
 use chinwag_crdt::Replica;
 use std::time::Duration;
 
 const PREFIX: &str = "_chinwag/relays/";
+const WITH_MAIL: &[u8] = b"mail";
 /// The keys that are read. A faulty member may have written any number.
 const KEYS_MAX: usize = 64;
 /// The time for which a member uses the server of an invite without finding it among the keys.
@@ -28,6 +29,13 @@ pub struct ListedRelay {
     pub address: RelayAddress,
     /// The authors of the key's values. There are several after concurrent writes.
     pub added_by: Vec<NodeId>,
+    /// Whether all of these values say so.
+    pub has_mail: bool,
+}
+
+/// The value of a relay server's key.
+pub fn value(has_mail: bool) -> Value {
+    Value::new(if has_mail { WITH_MAIL } else { &[] }).expect("a value, because it is short")
 }
 
 /// The key of a relay server.
@@ -46,7 +54,8 @@ pub fn listed(replica: &Replica) -> Vec<ListedRelay> {
     let mut relays = Vec::new();
     for (key, siblings) in replica.stored_registers(PREFIX).take(KEYS_MAX) {
         let added_by = siblings.iter().map(|sibling| sibling.dot.replica.node).collect();
-        relays.extend(address_in(key).map(|address| ListedRelay { address, added_by }));
+        let has_mail = siblings.iter().all(|sibling| sibling.value.as_bytes() == WITH_MAIL);
+        relays.extend(address_in(key).map(|address| ListedRelay { address, added_by, has_mail }));
     }
     relays
 }
@@ -66,12 +75,14 @@ pub(crate) struct RelayList {
     invited: Option<RelayAddress>,
     /// The last result of [`RelayList::update`].
     used: Vec<RelayAddress>,
+    with_mail: Vec<RelayAddress>,
 }
 
 /// What has changed in a [`RelayList`].
 pub(crate) struct Changes {
     pub(crate) copy: Option<Vec<RelayAddress>>,
     pub(crate) used: Option<Vec<RelayAddress>>,
+    pub(crate) with_mail: Option<Vec<RelayAddress>>,
 }
 
 impl RelayList {
@@ -93,8 +104,12 @@ impl RelayList {
 
     /// Follows the keys. `replica` is `None` while they are being read.
     pub(crate) fn update(&mut self, now: Moment, replica: Option<&Replica>) -> Changes {
-        let listed = replica.map(listed).unwrap_or_default();
-        let listed = Vec::from_iter(listed.into_iter().take(RELAYS_MAX).map(|relay| relay.address));
+        let mut listed = replica.map(listed).unwrap_or_default();
+        listed.truncate(RELAYS_MAX);
+        let with_mail = Vec::from_iter(listed.iter().filter(|it| it.has_mail).map(|it| it.address.clone()));
+        let has_mail_changed = with_mail != self.with_mail;
+        self.with_mail = with_mail;
+        let listed = Vec::from_iter(listed.into_iter().map(|relay| relay.address));
 
         let is_complete = replica.is_some_and(|replica| replica.integrity().may_read_all());
         let is_copy_outdated = is_complete && self.copy != listed;
@@ -118,6 +133,7 @@ impl RelayList {
         Changes {
             copy: is_copy_outdated.then(|| self.copy.clone()),
             used: has_used_changed.then(|| self.used.clone()),
+            with_mail: has_mail_changed.then(|| self.with_mail.clone()),
         }
     }
 

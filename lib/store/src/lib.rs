@@ -23,6 +23,7 @@
 //! | `error`, `disk` | the errors for the caller, and those for the node |
 //! | [`plain_file`] | appending to a file, and replacing it, without an fsync |
 //! | `side_file` | saving a small file in the background when it has changed: [`SideFile`] |
+//! | [`mail`] | the letters on a relay server's disk, or in a user's folder |
 //! | `rows` | values with a checksum |
 //! | `database` | opening and verifying a redb database, and reading a damaged one |
 //! | [`mod@format`] | the conversion of an earlier release's files |
@@ -44,6 +45,7 @@ pub mod format;
 #[doc(hidden)]
 pub mod fuzzing;
 mod layout;
+pub mod mail;
 mod members;
 mod past;
 pub mod plain_file;

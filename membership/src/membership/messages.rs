@@ -5,6 +5,7 @@ use super::Membership;
 use crate::dissemination::view_diff;
 use crate::message::{Ack, Hello, Message, PIGGYBACK_BYTES_MAX, Ping, Purpose, Update};
 use crate::view::merge;
+use crate::view::record::Record;
 use crate::view::version::{State, Version};
 use chinwag_base::{AccessChange, Lane, NodeId};
 use std::sync::Arc;
@@ -151,6 +152,15 @@ impl Membership {
         if !missing.is_empty() {
             self.cx.send(from, Lane::Gossip, Message::Want(missing));
         }
+    }
+
+    pub(super) fn on_mailed_records(&mut self, from: NodeId, mut records: Vec<Arc<Record>>) {
+        let me = self.cx.me();
+        for own in records.extract_if(.., |record| record.id() == me) {
+            self.local.on_mailed_record(&mut self.cx, &own);
+        }
+        let updates = records.into_iter().map(|record| Update::Offline { record, offline_s: 0 });
+        self.merge_updates(from, updates.collect());
     }
 
     fn on_hello(&mut self, from: NodeId, hello: &Hello) {

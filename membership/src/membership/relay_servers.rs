@@ -5,8 +5,9 @@ use crate::connect::connections::Route;
 use crate::context::Effect;
 use crate::io::Output;
 use crate::relay::FromRelay;
-use chinwag_base::NodeId;
 use chinwag_base::limits::ACCESS_CHANGES_PER_FRAME_MAX;
+use chinwag_base::{AccessChange, NodeId};
+use std::sync::Arc;
 
 impl Membership {
     pub(super) fn on_server_connected(&mut self, server: NodeId) {
@@ -43,18 +44,24 @@ impl Membership {
         match message {
             Some(FromRelay::Pong { sequence }) => {
                 self.detector.on_pong(&mut self.cx, server, sequence);
-                self.relays.on_pong(&mut self.cx, server);
+                self.relays.on_frame(&mut self.cx, server);
             }
-            Some(FromRelay::AccessChanges(mut changes)) if changes.len() <= ACCESS_CHANGES_PER_FRAME_MAX => {
-                // An evicted admin can still reach a server, or pose as one. Its changes would give it no rights,
-                // but they could cause false warnings, and fill the list.
-                changes.retain(|change| !self.access_list().is_void(change));
-                self.access_sync.merge(&mut self.cx, &mut self.view, server, changes);
+            Some(FromRelay::AccessChanges(changes)) if changes.len() <= ACCESS_CHANGES_PER_FRAME_MAX => {
+                self.merge_unless_void(server, changes);
             }
+            // The node takes these.
+            Some(FromRelay::Mail { .. } | FromRelay::MailChanged | FromRelay::Progress) => {}
             Some(FromRelay::AccessChanges(_)) | None => {
                 self.cx.refuse_frame(server, "a relay may not send this frame");
                 self.cx.output(Output::Close { peer: server });
             }
         }
+    }
+
+    /// Merges access changes that no admitted connection has brought. An evicted admin can still reach a server or
+    /// a folder. Its changes would give it no rights, but they could cause false warnings, and fill the list.
+    pub(super) fn merge_unless_void(&mut self, from: NodeId, mut changes: Vec<Arc<AccessChange>>) {
+        changes.retain(|change| !self.access_list().is_void(change));
+        self.access_sync.merge(&mut self.cx, &mut self.view, from, changes);
     }
 }

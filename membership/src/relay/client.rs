@@ -11,7 +11,8 @@
 //! 4. A server is pinged every 20 s, more often while it carries a circuit (`connect/nat.rs`), and when a
 //!    member across the internet falls silent. These pings are measured in the detector's `Links`, so the rules
 //!    for a relaying member apply to a server too.
-//! 5. A connection is closed if a ping has no answer for [`SILENCE_MIN`], and its circuits are silent too.
+//! 5. A connection is closed if a ping has no answer for [`SILENCE_MIN`], and no other frame has arrived on it,
+//!    nor on its circuits.
 
 use super::message::ToRelay;
 use crate::context::{Context, Effect};
@@ -92,7 +93,7 @@ enum Link {
     },
     Connected {
         opened: Moment,
-        /// The time of the first ping since the last pong.
+        /// The time of the first ping since the last frame.
         pinged: Option<Moment>,
     },
 }
@@ -259,7 +260,8 @@ impl RelayClient {
         }
     }
 
-    pub(crate) fn on_pong(&mut self, cx: &mut Context, id: NodeId) {
+    /// Any frame shows that the connection works. On a slow link a pong may wait behind a letter.
+    pub(crate) fn on_frame(&mut self, cx: &mut Context, id: NodeId) {
         if let Some(Link::Connected { pinged, .. }) = self.link_mut(&id) {
             *pinged = None;
             cx.cancel_timer(Timer::RelaySilence(id));

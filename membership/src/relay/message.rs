@@ -4,6 +4,7 @@
 //! so neither kind decodes as the other.
 
 use chinwag_base::limits::BULK_FRAME_BYTES_MAX;
+use chinwag_base::mail::{Answer, Request};
 use chinwag_base::relay::Ticket;
 use chinwag_base::{AccessChange, Lane, codec};
 use serde::de::DeserializeOwned;
@@ -22,6 +23,11 @@ pub enum ToRelay {
     AccessChanges(Vec<Arc<AccessChange>>),
     /// The tickets of the member's invites, in place of the earlier ones.
     Tickets(Vec<Ticket>),
+    /// A request for the server's mailboxes. Its answer has the same number.
+    Mail {
+        number: u64,
+        request: Request,
+    },
 }
 
 /// A relay server's message to a member.
@@ -33,13 +39,21 @@ pub enum FromRelay {
     /// Changes of the access list: all that count on a new connection, and then each new one. A machine whose
     /// grant is void gets only the eviction or the leave that voids it.
     AccessChanges(Vec<Arc<AccessChange>>),
+    Mail {
+        number: u64,
+        answer: Answer,
+    },
+    /// A mailbox to this member has changed.
+    MailChanged,
+    /// A part of a long frame has arrived. On a slow link the member's ping may be far behind it.
+    Progress,
 }
 
 impl ToRelay {
     pub fn lane(&self) -> Lane {
         match self {
             ToRelay::Ping { .. } => Lane::Probe,
-            ToRelay::AccessChanges(_) | ToRelay::Tickets(_) => Lane::Bulk,
+            ToRelay::AccessChanges(_) | ToRelay::Tickets(_) | ToRelay::Mail { .. } => Lane::Bulk,
         }
     }
 
@@ -57,7 +71,10 @@ impl FromRelay {
     pub fn lane(&self) -> Lane {
         match self {
             FromRelay::Pong { .. } => Lane::Probe,
-            FromRelay::AccessChanges(_) => Lane::Bulk,
+            FromRelay::AccessChanges(_)
+            | FromRelay::Mail { .. }
+            | FromRelay::MailChanged
+            | FromRelay::Progress => Lane::Bulk,
         }
     }
 
@@ -87,7 +104,13 @@ mod tests {
         assert_eq!(ToRelay::Ping { sequence: 7 }.encode(), [0xf0, 0, 7]);
         assert_eq!(ToRelay::AccessChanges(Vec::new()).encode(), [0xf0, 1, 0]);
         assert_eq!(ToRelay::Tickets(Vec::new()).encode(), [0xf0, 2, 0]);
+        assert_eq!(ToRelay::Mail { number: 7, request: Request::List }.encode(), [0xf0, 3, 7, 0]);
         assert_eq!(FromRelay::Pong { sequence: 7 }.encode(), [0xf0, 0, 7]);
+        assert_eq!(FromRelay::Mail { number: 7, answer: Answer::Done }.encode(), [0xf0, 2, 7, 1]);
+        assert_eq!(
+            [FromRelay::MailChanged, FromRelay::Progress].map(|it| it.encode()),
+            [[0xf0, 3], [0xf0, 4]]
+        );
 
         let root = Keypair::from_secret([1; 32]);
         let removal = Removal::by_root(&root, root.id(), "bob".parse().unwrap(), WallTime::from_unix_ms(1));

@@ -13,9 +13,14 @@
 //! 6. A peer that isn't barred gets the access list when it connects, and then each new change. So an eviction
 //!    reaches members that are never awake together, and each of them brings it back after a restart of the
 //!    server. The changes of evicted admins are left out, because rule 3 lets a thief send any number of them.
+//! 7. A peer that isn't barred may use the mailboxes from and to itself, with a bounded number of open requests.
+//!    The driver keeps the letters. The recipient of a mailbox learns of each change.
 
 use super::message::{FromRelay, ToRelay};
-use chinwag_base::limits::{ACCESS_CHANGES_PER_FRAME_MAX, INVITES_MAX};
+use chinwag_base::limits::{
+    ACCESS_CHANGES_PER_FRAME_MAX, INVITES_MAX, MAIL_REQUESTS_MAX, RELAY_MAIL_REQUESTS_MAX,
+};
+use chinwag_base::mail::{Answer, Refusal, Request};
 use chinwag_base::relay::Ticket;
 use chinwag_base::{AccessChange, AccessList, Core, Grant, Moment, NodeId, OverlayId};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -50,6 +55,12 @@ pub enum ServerInput {
         from: NodeId,
         message: Option<ToRelay>,
     },
+    /// A part of a long frame has arrived.
+    PartialFrame {
+        from: NodeId,
+    },
+    /// The answer to the oldest open [`ServerOutput::Mail`].
+    Mail(Answer),
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -63,6 +74,11 @@ pub enum ServerOutput {
         peer: NodeId,
         why: &'static str,
     },
+    /// Carry out this request of `member`, after the earlier ones, and answer with [`ServerInput::Mail`].
+    Mail {
+        member: NodeId,
+        request: Request,
+    },
 }
 
 #[derive(Debug)]
@@ -71,7 +87,18 @@ pub struct RelayServer {
     access_list: AccessList,
     /// The transport bounds the number of connections.
     peers: BTreeMap<NodeId, Peer>,
+    /// The requests for mail that wait for the disk, the oldest first.
+    mail: VecDeque<OpenRequest>,
     outputs: VecDeque<ServerOutput>,
+}
+
+#[derive(Debug)]
+struct OpenRequest {
+    /// `None` once the member has connected again, because its next process uses the same numbers.
+    member: Option<NodeId>,
+    number: u64,
+    /// The recipient of the mailbox that the request changes.
+    recipient: Option<NodeId>,
 }
 
 #[derive(Debug)]
@@ -86,7 +113,13 @@ struct Peer {
 impl RelayServer {
     pub fn new(overlay: OverlayId) -> Self {
         let access_list = AccessList::default();
-        RelayServer { overlay, access_list, peers: BTreeMap::new(), outputs: VecDeque::new() }
+        RelayServer {
+            overlay,
+            access_list,
+            peers: BTreeMap::new(),
+            mail: VecDeque::new(),
+            outputs: VecDeque::new(),
+        }
     }
 
     /// Whether `peer` is connected, and may be an end of a circuit.
@@ -105,6 +138,9 @@ impl RelayServer {
     }
 
     fn on_connected(&mut self, now: Moment, id: NodeId, grant: Box<Grant>) {
+        for request in &mut self.mail {
+            request.member.take_if(|member| *member == id);
+        }
         let is_barred = self.send_eviction(id, &grant);
         if is_barred {
             self.make_room_for_barred_peer();
@@ -176,7 +212,54 @@ impl RelayServer {
             Some(ToRelay::AccessChanges(changes)) if changes.len() <= ACCESS_CHANGES_PER_FRAME_MAX => {
                 self.merge(from, changes);
             }
+            // It may not have read its eviction yet, and may still have to send access changes.
+            Some(ToRelay::Mail { number, .. }) if peer.is_barred => {
+                self.refuse_mail(from, number, Refusal::Denied)
+            }
+            Some(ToRelay::Mail { number, request }) if request.is_allowed_for(from) => {
+                self.on_mail_request(from, number, request);
+            }
             _ => self.close(from, "it has sent an invalid frame"),
+        }
+    }
+
+    /// Applies rule 7.
+    fn on_mail_request(&mut self, member: NodeId, number: u64, request: Request) {
+        let of_member = self.mail.iter().filter(|open| open.member == Some(member)).count();
+        if of_member >= MAIL_REQUESTS_MAX || self.mail.len() >= RELAY_MAIL_REQUESTS_MAX {
+            return self.refuse_mail(member, number, Refusal::Busy);
+        }
+        let recipient = match &request {
+            Request::Put { mailbox, .. } | Request::Delete { mailbox, .. } => Some(mailbox.to),
+            Request::List | Request::Get { .. } => None,
+        };
+        self.mail.push_back(OpenRequest { member: Some(member), number, recipient });
+        self.outputs.push_back(ServerOutput::Mail { member, request });
+    }
+
+    fn refuse_mail(&mut self, to: NodeId, number: u64, why: Refusal) {
+        let message = FromRelay::Mail { number, answer: Answer::Refused(why) };
+        self.outputs.push_back(ServerOutput::Send { to, message });
+    }
+
+    fn on_mail_answer(&mut self, answer: Answer) {
+        let Some(OpenRequest { member, number, recipient }) = self.mail.pop_front() else { return };
+        if answer == Answer::Done {
+            self.send_if_served(recipient, FromRelay::MailChanged);
+        }
+        self.send_if_served(member, FromRelay::Mail { number, answer });
+    }
+
+    fn on_partial_frame(&mut self, now: Moment, from: NodeId) {
+        if let Some(peer) = self.peers.get_mut(&from).filter(|peer| !peer.is_barred) {
+            peer.deadline = now + SILENCE_MAX;
+        }
+        self.send_if_served(Some(from), FromRelay::Progress);
+    }
+
+    fn send_if_served(&mut self, to: Option<NodeId>, message: FromRelay) {
+        if let Some(to) = to.filter(|peer| self.serves(peer)) {
+            self.outputs.push_back(ServerOutput::Send { to, message });
         }
     }
 
@@ -232,6 +315,8 @@ impl Core for RelayServer {
             ServerInput::Rerouted { peer } => self.on_rerouted(peer),
             ServerInput::Disconnected { peer } => drop(self.peers.remove(&peer)),
             ServerInput::Message { from, message } => self.on_message(now, from, message),
+            ServerInput::PartialFrame { from } => self.on_partial_frame(now, from),
+            ServerInput::Mail(answer) => self.on_mail_answer(answer),
         }
     }
 
@@ -306,9 +391,33 @@ mod tests {
     fn closed(outputs: &[ServerOutput]) -> BTreeSet<NodeId> {
         let peer_of = |output: &ServerOutput| match output {
             ServerOutput::Close { peer, .. } => Some(*peer),
-            ServerOutput::Send { .. } => None,
+            ServerOutput::Send { .. } | ServerOutput::Mail { .. } => None,
         };
         outputs.iter().filter_map(peer_of).collect()
+    }
+
+    #[test]
+    fn a_member_reaches_only_its_own_mailboxes_with_a_bounded_number_of_requests() {
+        use chinwag_base::mail::Mailbox;
+        let mut server = server_of_ada_and_bob();
+        let [ada, bob] = [ADA, BOB].map(|seed| key(seed).id());
+        let delete = |from, to| Request::Delete { mailbox: Mailbox { from, to }, names: Vec::new() };
+        let answer =
+            |to, number, answer| ServerOutput::Send { to, message: FromRelay::Mail { number, answer } };
+
+        for number in 0..MAIL_REQUESTS_MAX as u64 {
+            let outputs = send(&mut server, ADA, ToRelay::Mail { number, request: delete(ada, bob) });
+            assert_eq!(outputs, [ServerOutput::Mail { member: ada, request: delete(ada, bob) }]);
+        }
+        let outputs = send(&mut server, ADA, ToRelay::Mail { number: 99, request: Request::List });
+        assert_eq!(outputs, [answer(ada, 99, Answer::Refused(Refusal::Busy))]);
+
+        let changed = ServerOutput::Send { to: bob, message: FromRelay::MailChanged };
+        let outputs = handle(&mut server, Moment::ZERO, ServerInput::Mail(Answer::Done));
+        assert_eq!(outputs, [changed, answer(ada, 0, Answer::Done)]);
+
+        let request = delete(ada, key(ROOT).id());
+        assert_eq!(closed(&send(&mut server, BOB, ToRelay::Mail { number: 0, request })), [bob].into());
     }
 
     #[test]

@@ -321,6 +321,14 @@ impl LocalMember {
         }
     }
 
+    /// Handles a record with our key in a letter. That may be months old, so it never shows a second process.
+    pub(crate) fn on_mailed_record(&self, cx: &mut Context, record: &Record) {
+        let generation = record.version().generation;
+        if generation > self.identity.generation && record.verify(cx.config().overlay).is_ok() {
+            cx.event(Event::Outdated { generation });
+        }
+    }
+
     /// Sends our record in a frame of its own.
     pub(crate) fn send_record(&self, cx: &mut Context, view: &View, to: NodeId) {
         cx.send(to, Lane::Gossip, Message::Updates(vec![Update::Record(view.own_record().clone())]));

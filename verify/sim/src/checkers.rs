@@ -39,6 +39,7 @@ pub mod imports;
 pub mod incarnations;
 pub mod known;
 pub mod lasting_difference;
+pub mod mail;
 pub mod majority;
 mod reach;
 pub mod records;
@@ -183,6 +184,9 @@ impl Checkers {
     pub fn with_member_checkers(mut self, plan: &Plan) -> Self {
         if plan.hosts > FULL_MESH_HOSTS_MAX {
             return self;
+        }
+        if plan.mail().is_some() {
+            self.all.push(Box::new(mail::Mail::default()));
         }
         let verdict_time_max = time_limits::verdict_time_max(plan);
         self.all.push(Box::new(false_life::FalseLife::new(verdict_time_max)));

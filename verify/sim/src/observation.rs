@@ -561,7 +561,56 @@ pub enum Fact {
         /// The value of the limit.
         max: u64,
     },
+    Mail(MailFact),
     Ended,
+}
+
+/// The facts of a plan with mail.
+#[derive(Debug, Clone, PartialEq)]
+pub enum MailFact {
+    CarrierChanged {
+        is_sound: bool,
+    },
+    /// A host's wall clock was moved.
+    ClockChanged,
+    /// A node asks the carrier to store a letter.
+    Posted {
+        host: Host,
+        to: Host,
+        name: chinwag_base::mail::LetterName,
+        bytes: usize,
+        /// Whether the node's access list has the recipient's eviction.
+        is_evicted: bool,
+        /// Whether it is a parcel whose writes all wait in the mailbox, in a run with two hosts.
+        is_repeat: bool,
+    },
+    /// A client of a node that reaches the carrier has passed the barrier before a condition.
+    BarrierPassed {
+        host: Host,
+        clock: Clock,
+    },
+    /// Repeated each second while the host reaches the carrier.
+    Sampled {
+        host: Host,
+        sample: MailSample,
+    },
+}
+
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct MailSample {
+    pub clock: Clock,
+    /// The other members in the node's list.
+    pub members: Vec<Host>,
+    /// Those for which it says that all its writes are left.
+    pub left_for: Vec<Host>,
+    /// Whether it reads and posts letters.
+    pub is_active: bool,
+    /// Whether it says that it must meet a member.
+    pub must_meet: bool,
+    /// Whether its disk lacks a chunk of a named file, which the disk of the file's author has.
+    pub lacks_chunks: bool,
+    /// Whether one of its mailboxes at a relay server has more than one letter.
+    pub has_surplus: bool,
 }
 
 /// What a node has, and with which members it could share its knowledge now.
@@ -600,6 +649,8 @@ pub enum Source {
     Fetch(Host),
     /// This peer has sent the write's effect in a state transfer.
     Transfer(Host),
+    /// This member has left the write in a letter.
+    Mail(Host),
 }
 
 impl fmt::Display for Source {
@@ -609,6 +660,7 @@ impl fmt::Display for Source {
             Source::Push => write!(f, "pushed"),
             Source::Fetch(peer) => write!(f, "fetched from {peer}"),
             Source::Transfer(peer) => write!(f, "transferred from {peer}"),
+            Source::Mail(member) => write!(f, "mailed by {member}"),
         }
     }
 }

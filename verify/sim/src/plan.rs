@@ -6,11 +6,13 @@
 mod file;
 mod files;
 mod household;
+mod mail;
 
 pub use crate::observation::WaitFor;
 pub use file::{Expected, PlanFile};
 pub use files::{FileOp, FilePlan};
 pub use household::{HouseholdPlan, RelayMode};
+pub use mail::{CarrierMode, MailCarrier};
 
 use crate::observation::{Damage, Host};
 use chinwag_membership::Profile;
@@ -363,6 +365,14 @@ pub enum Action {
         relay: usize,
         mode: RelayMode,
     },
+    /// The carrier of mail begins to behave in another way.
+    Carrier {
+        mode: CarrierMode,
+    },
+    /// A client waits until the host's writes are left for the absent members.
+    AwaitSent {
+        host: Host,
+    },
     /// Each of two hosts moves to the other's address.
     SwapAddresses {
         one: Host,
@@ -504,6 +514,10 @@ impl Plan {
         self.household.as_ref().map_or(0, |household| household.relays)
     }
 
+    pub fn mail(&self) -> Option<MailCarrier> {
+        self.household.as_ref()?.mail
+    }
+
     /// Whether `host` runs a hostile member.
     pub fn is_hostile(&self, host: Host) -> bool {
         self.hostile.iter().any(|hostile| hostile.host == host)
@@ -531,6 +545,9 @@ impl Plan {
         }
         if self.files.is_some_and(|files| files.owners == 0) {
             return Some("a chunk needs at least one owner".to_owned());
+        }
+        if self.mail() == Some(MailCarrier::Relay) && self.relays() == 0 {
+            return Some("the mail needs a relay server".to_owned());
         }
         if self.network.bytes_per_second == Some(0) {
             return Some("a link of 0 bytes a second carries nothing; cut it instead".to_owned());
@@ -579,6 +596,7 @@ impl Action {
             | Action::Put { host, .. }
             | Action::File { host, .. }
             | Action::Import { host }
+            | Action::AwaitSent { host }
             | Action::Kill { host }
             | Action::PowerCut { host }
             | Action::DeleteRecord { host, .. }
@@ -610,6 +628,7 @@ impl Action {
             Action::Partition { side } => side.clone(),
             Action::EvictDeputy
             | Action::Relay { .. }
+            | Action::Carrier { .. }
             | Action::RestoreAll
             | Action::Loss { .. }
             | Action::Skip { .. } => Vec::new(),

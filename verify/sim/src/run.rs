@@ -45,7 +45,7 @@ impl Outcome {
 }
 
 /// The names under which `Outcome::exercised` counts faults.
-const FAULTS: [&str; 17] = [
+const FAULTS: [&str; 18] = [
     "kills",
     "power_cuts",
     "shutdowns",
@@ -56,6 +56,7 @@ const FAULTS: [&str; 17] = [
     "partitions",
     "resets",
     "relay_changes",
+    "carrier_changes",
     "clock_jumps",
     "slow_disks",
     "full_disks",

@@ -12,6 +12,7 @@ mod households;
 mod imports;
 mod lan;
 mod laptops;
+pub(crate) mod mail;
 mod metered;
 mod relays;
 mod shifts;
@@ -55,6 +56,8 @@ pub struct Overrides {
     pub shifts: bool,
     /// The same for laptops that meet at relay servers.
     pub relays: bool,
+    /// Laptops that have only this carrier of mail in common. Of the other fields, only `files` applies.
+    pub mail: Option<crate::plan::MailCarrier>,
 }
 
 /// The kinds of fault that a seed may draw.
@@ -203,6 +206,9 @@ fn draw_special(seed: u64, overrides: &Overrides) -> Option<Plan> {
     }
     if overrides.relays || relays::is_drawn_by(seed) && *overrides == Overrides::default() {
         return Some(relays::draw(seed));
+    }
+    if let Some(carrier) = overrides.mail {
+        return Some(mail::draw(seed, carrier, overrides.files));
     }
     if overrides.files {
         return Some(files::draw(seed, overrides));

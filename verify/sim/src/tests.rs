@@ -8,6 +8,7 @@ mod households;
 mod keys_first;
 mod lan;
 mod laptops;
+mod mail;
 mod mutants;
 mod relays;
 mod scale;

@@ -1,7 +1,8 @@
 //! Text form of a run, for `--trace` and scenario files.
 
-use crate::observation::{Fact, Host, Stop};
+use crate::observation::{Fact, Host, MailFact, Stop};
 use chinwag_base::NodeId;
+use chinwag_base::mail::Answer;
 use chinwag_crdt::ChangeKind;
 use chinwag_dht::Message as Dht;
 use chinwag_gossip::LogAnswer;
@@ -63,6 +64,10 @@ pub(crate) fn describe_input(hosts: &HostsById, host: Host, input: &Input) -> Op
                 Err(why) => match chinwag_membership::FromRelay::decode(bytes) {
                     Some(chinwag_membership::FromRelay::Pong { sequence }) => format!("pong {sequence}"),
                     Some(chinwag_membership::FromRelay::AccessChanges(_)) => "access changes".to_owned(),
+                    Some(chinwag_membership::FromRelay::Mail { answer: Answer::Listed(listing), .. }) => {
+                        format!("listing of {} mailboxes", listing.mailboxes.len())
+                    }
+                    Some(other) => format!("{other:?}"),
                     None => format!("{why}"),
                 },
             };
@@ -241,6 +246,7 @@ pub(crate) fn describe_event(hosts: &HostsById, host: Host, event: &Event) -> Op
             other => format!("{other:?}"),
         },
         Event::Dht(event) => format!("{event:?}"),
+        Event::Mail(event) => format!("mail: {event:?}"),
         Event::FrameRefused { from, why, .. } => format!("refuses a frame of {}: {why}", name(hosts, from)),
     };
     Some(format!("{host} {what}"))
@@ -292,6 +298,12 @@ pub(crate) fn describe_fact(fact: &Fact) -> Option<String> {
             crate::observation::Answer::Refused => format!("request {} is refused", request.0),
         },
         Fact::Applied { host, key, what, .. } => format!("{host} {}", describe_change(key.as_str(), what)),
+        Fact::Mail(MailFact::Posted { host, to, name, bytes, .. }) => {
+            format!("{host} posts {name} for {to}, {bytes} bytes")
+        }
+        Fact::Mail(MailFact::CarrierChanged { is_sound }) => {
+            format!("the carrier {}", if *is_sound { "is sound" } else { "has a fault" })
+        }
         _ => return None,
     })
 }

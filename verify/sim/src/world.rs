@@ -5,6 +5,7 @@
 //! the pause, then the timers. Every frame passes through the real codec. Nothing reads a clock or calls the
 //! operating system, and all randomness comes from the plan's seed, so a plan determines its run exactly.
 
+mod carrier;
 mod circuits;
 mod clients;
 mod deliveries;
@@ -22,6 +23,7 @@ mod knowledge;
 mod links;
 mod losses;
 pub(crate) mod machine;
+mod mail;
 mod members;
 mod network;
 mod open_request;
@@ -66,6 +68,9 @@ pub struct World {
     pub(crate) rng: ChaCha8Rng,
     pub(crate) machines: Vec<Machine>,
     relays: Vec<relays::Relay>,
+    pub(crate) carrier: carrier::Carrier,
+    /// The requests to a folder that hangs.
+    hanging_requests: Vec<SimEvent>,
     /// Member records with verified signatures, shared by all nodes.
     pub(crate) pool: chinwag_membership::RecordPool,
     /// Verifies the signatures on bundles of log entries, with a cache shared by all nodes.
@@ -125,6 +130,8 @@ impl World {
             rng,
             machines,
             relays: (0..plan.relays()).map(relays::Relay::new).collect(),
+            carrier: carrier::Carrier::default(),
+            hanging_requests: Vec::new(),
             pool: chinwag_membership::RecordPool::shared(),
             verifier: Verifier::default(),
             index,
@@ -359,6 +366,7 @@ impl World {
             SimEvent::CheckCircuit(connection) => self.check_circuit(connection),
             SimEvent::CheckServerDial { from, to, relay } => self.check_server_dial(from, to, relay),
             SimEvent::Relay(relay, event) => self.on_relay_event(relay, event),
+            SimEvent::Mail(host, process, event) => self.on_mail_event(host, process, event),
             SimEvent::Lost { connection, to, reason } => self.on_lost(connection, to, reason),
             SimEvent::Idle { connection } => self.on_idle(connection),
             SimEvent::LogWritten { host, process, batch } => self.on_log_written(host, process, batch),

@@ -73,7 +73,7 @@ impl SavedFlags {
 }
 
 /// Changes that are in the file.
-pub(super) struct SavedChanges {
+pub(in crate::commands) struct SavedChanges {
     names: Vec<String>,
     edit: Edit,
     daemon: Option<Client>,
@@ -83,7 +83,7 @@ pub(super) struct SavedChanges {
 
 impl SavedChanges {
     /// Edits the file, and makes a running daemon reload it.
-    pub(super) async fn new(changes: &[Change], target: Target<'_>) -> Result<Self, Failure> {
+    pub(in crate::commands) async fn new(changes: &[Change], target: Target<'_>) -> Result<Self, Failure> {
         let edit = config::edit(&target.path().await?, changes)?;
         let settings = match target.daemon {
             Some(daemon) => daemon.reload_config().await,
@@ -94,7 +94,7 @@ impl SavedChanges {
         Ok(SavedChanges { names, edit, daemon: target.daemon.cloned(), settings })
     }
 
-    async fn undo(&self) -> Result<(), Failure> {
+    pub(in crate::commands) async fn undo(&self) -> Result<(), Failure> {
         self.edit.undo()?;
         if let Some(daemon) = &self.daemon {
             // The daemon has applied nothing that would last.
@@ -136,7 +136,7 @@ impl SavedChanges {
     ///
     /// # Errors
     /// If the file has another error, or the daemon did not reload it.
-    pub(super) fn settings(&self) -> Result<Settings, Failure> {
+    pub(in crate::commands) fn settings(&self) -> Result<Settings, Failure> {
         let mut listing = self.settings.clone().map_err(|failure| match self.has_changed() {
             true => failure.because(format!("the change is saved in {}, but is not in effect", self.file())),
             false => failure,
@@ -146,7 +146,7 @@ impl SavedChanges {
     }
 
     /// Prints which of the changed settings need a restart, or are overridden.
-    pub(super) fn report_effect(&self, out: &mut Output) -> Result<(), Abort> {
+    pub(in crate::commands) fn report_effect(&self, out: &mut Output) -> Result<(), Abort> {
         let mut pending = Vec::new();
         for Setting { name, source, after_restart, .. } in self.settings()?.settings {
             let owner = if self.daemon.is_some() { "the running daemon's" } else { "this" };

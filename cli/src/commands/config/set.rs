@@ -11,8 +11,8 @@ use clap_complete::{ArgValueCandidates, CompletionCandidate};
 
 /// Change a setting
 ///
-/// The value is saved in config.toml, whose comments are kept. A running daemon applies `log`, `metered` and
-/// `tags` at once, and other settings after `chinwag restart`.
+/// The value is saved in config.toml, whose comments are kept. A running daemon applies `log`, `metered`,
+/// `tags`, `mail_folder` and `mail_max` at once, and other settings after `chinwag restart`.
 /// `chinwag daemon --help` describes each setting.
 ///
 /// An address on which the daemon could not listen is refused.

@@ -19,8 +19,9 @@ pub(super) struct StoreArgs {
     /// Wait until this many members have stored each chunk [default:
     /// a majority of its owners that are online and have room]
     ///
-    /// `all` and `majority` count offline members too; `online` does not.
-    #[arg(long, value_name = "N|all|majority|online")]
+    /// `all` and `majority` count offline members too; `online` does not. `sent` is also met for a member that
+    /// gets the file by mail.
+    #[arg(long, value_name = "N|all|majority|online|sent")]
     wait: Option<Wait>,
     /// Give up when no bytes move for this long, such as 30s or 5m [default: 1m, tried twice]
     ///
@@ -57,8 +58,10 @@ pub(super) fn print_stored(context: &mut Context, stored: &FileStored) -> Result
         _ => String::new(),
     };
 
+    let left = if lacks_copies { text::format_sent(&stored.sent) } else { String::new() };
+
     out.line(&format!(
-        "{}  {}{sent} · on {} of {} after {}{spreading}{until}",
+        "{}  {}{sent} · on {} of {} after {}{spreading}{left}{until}",
         printable(&stored.name),
         human::size(stored.bytes),
         stored.copies,
@@ -66,11 +69,14 @@ pub(super) fn print_stored(context: &mut Context, stored: &FileStored) -> Result
         human::duration_ms(stored.after_ms)
     ))?;
 
-    if lacks_copies {
+    if lacks_copies && stored.sent.is_empty() {
         let sign = out.paint_message(Tone::Warning, "!");
         for reason in reasons_for_few_copies(stored) {
             out.note(&format!("{sign} {}, so the file may have fewer copies", printable(&reason)))?;
         }
+    }
+    if let Some(note) = &stored.mail_note {
+        out.note(&format!("{} {}", out.paint_message(Tone::Warning, "!"), printable(note)))?;
     }
     warn_of_silent_members(out, &stored.silent)?;
 

@@ -66,6 +66,8 @@ fn describe_arrival(member: &MemberAnswer, trace: &Trace) -> String {
         TracePath::Relayed => format!("relayed by {from}"),
         TracePath::Synced => format!("fetched from {from}"),
         TracePath::Transferred => format!("by state transfer from {from}"),
+        TracePath::Mailed => format!("by mail from {from}"),
+        TracePath::Left => return "a letter with it waits".to_owned(),
         TracePath::Forgotten => return "has it".to_owned(),
         TracePath::OfflineHolds => {
             return format!("had it when last seen{}", text::says(&arrival.reported_by));

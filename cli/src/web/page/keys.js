@@ -154,17 +154,19 @@ const PATHS = {
   relayed: ({ from }) => `relayed by ${from}`,
   synced: ({ from }) => `fetched from ${from}`,
   transferred: ({ from }) => `by state transfer from ${from}`,
+  mailed: ({ from }) => `by mail from ${from}`,
   forgotten: () => "has it",
   lacks: () => "does not have it",
   silent: () => "does not answer",
   unconnected: () => "not connected",
   offline: () => "offline, and has not confirmed it",
+  left: () => "offline; a letter with it waits",
   offline_holds: ({ reported_by }) => `offline, but had it when last seen${says(reported_by)}`,
 };
 
 /** Asks again after a new write, and while a member has not confirmed the last one. */
 function trace(page, cell) {
-  const isOpen = page.replies.trace?.reply.members?.some((member) => ["lacks", "silent", "offline"].includes(member.path));
+  const isOpen = page.replies.trace?.reply.members?.some((member) => ["lacks", "silent", "offline", "left"].includes(member.path));
   const freshness = { version: cell.version, maxAge_ms: isOpen ? TRACE_MS : Infinity };
   return page.ask("trace", `/v1/trace?key=${encodeURIComponent(cell.key)}`, freshness);
 }

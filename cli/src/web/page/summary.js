@@ -17,7 +17,7 @@ const PAST = { is: "was", are: "were", has: "had", agree: "agreed", can: "could"
  * The summary of a view: `{heading, line, agreed}`. Commands are between backticks. The view has the `name` of the
  * observer, its `members` (`{name, self, health, behind, down_in_ms}`), and as far as they apply `failure` ("daemon", "web"
  * or "token"), `at` (the time as text, unless it is live), `problems`, `no_overlay`, `transfer`, `keys`, `conflicts`,
- * `no_room`, `receiving` and `only_here`.
+ * `no_room`, `receiving`, `only_here` and `mail`.
  */
 export function summarize(view) {
   if (view.failure) return fetchError(view);
@@ -50,6 +50,7 @@ function present(view) {
     const writes = count(view.only_here, "write");
     members.line = `${members.line} ${writes} may be only on this machine.`.trimStart();
   }
+  if (view.mail && !members.agreed) members.line = `${members.line} Mail: ${view.mail}.`.trimStart();
   if (view.receiving?.length) {
     const line = receiving(view.receiving);
     members = members.agreed

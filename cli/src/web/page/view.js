@@ -49,6 +49,7 @@ function viewOf(page, members) {
     keys: page.at == null ? status.keys : null,
     receiving: status.receiving,
     only_here: status.only_here,
+    mail: status.mail?.messages[0],
     members,
   };
 }

@@ -42,6 +42,8 @@ pub(super) struct Evidence {
     pub(super) is_member_silent: bool,
     /// Whether a member has shut its daemon down.
     pub(super) is_member_stopped: bool,
+    /// Whether this member has a relay or a folder for mail.
+    pub(super) has_carrier: bool,
 }
 
 /// The findings about the relays, the members' DNS names, and the causes of a member's silence.
@@ -73,8 +75,9 @@ pub(super) fn findings(evidence: Evidence, examined: &[ExaminedRelay], lookups: 
     if evidence.is_member_silent && !is_relay_blamed {
         findings.push(members::causes_finding(network_hint.filter(|_| contact == Contact::Silent)));
     }
-    if is_relay_connected && (evidence.is_member_silent || evidence.is_member_stopped) {
-        findings.push(members::cures_finding());
+    if !evidence.has_carrier && (evidence.is_member_silent || evidence.is_member_stopped) {
+        let connected = examined.iter().find(|it| it.relay.state == RelayState::Connected);
+        findings.extend(connected.map(|it| members::cures_finding(&it.relay.address)));
     }
     findings
 }
@@ -165,6 +168,8 @@ mod tests {
 
         let stopped = Evidence { is_member_stopped: true, ..Evidence::default() };
         assert_eq!(checks(&findings(stopped, &connected, &[])), ["relay", "cures"]);
+        assert!(hints(&findings(stopped, &connected, &[])).contains("--mail"));
+        assert_eq!(checks(&findings(Evidence { has_carrier: true, ..stopped }, &connected, &[])), ["relay"]);
         assert_eq!(checks(&findings(Evidence::default(), &connected, &[])), ["relay"]);
     }
 

@@ -33,11 +33,11 @@ pub(super) fn causes_finding(network_hint: Option<&str>) -> Finding {
         .hint(on_member("that machine", "chinwag doctor"))
 }
 
-/// Names the ways to exchange writes with a member that is absent, although a relay answers.
-pub(super) fn cures_finding() -> Finding {
-    let message =
-        "the relay answers, but stores nothing, so writes pass only between members that are online";
-    Finding::info("cures", message, "keep both machines awake at the same time")
+/// Names the ways to exchange writes with a member that is absent, although the relay at `address` answers.
+pub(super) fn cures_finding(address: &str) -> Finding {
+    let message = "the relay answers, but gets no mail, so writes pass only between members that are online";
+    Finding::info("cures", message, format!("let it keep sealed letters: chinwag relay add {address} --mail"))
+        .hint("keep both machines awake at the same time")
         .hint("add a member that is always on, such as a Raspberry Pi: chinwag invite")
 }
 

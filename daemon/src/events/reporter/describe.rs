@@ -343,5 +343,6 @@ pub(crate) const fn arrival_path(path: Path) -> (TracePath, Option<NodeId>) {
         Path::Relayed { by } => (TracePath::Relayed, Some(by)),
         Path::Synced { from } => (TracePath::Synced, Some(from)),
         Path::Transferred { from } => (TracePath::Transferred, Some(from)),
+        Path::Mailed { from } => (TracePath::Mailed, Some(from)),
     }
 }

@@ -275,6 +275,7 @@ fn detour(path: Path) -> Option<&'static str> {
         Path::Local | Path::Pushed { .. } | Path::Relayed { .. } => None,
         Path::Synced { .. } => Some("anti-entropy"),
         Path::Transferred { .. } => Some("state-transfer"),
+        Path::Mailed { .. } => Some("mail"),
     }
 }
 

@@ -19,6 +19,6 @@ async fn adding_a_relay_deletes_the_keys_that_hide_it() {
         value: Value::new(vec![]).unwrap(),
     };
     commit(ada.state(), (0..100).map(stray).collect(), Wait::Local, None).await.unwrap();
-    assert_eq!(relays::add(ada.state(), &address).await.unwrap().added_by, ["ada"]);
+    assert_eq!(relays::add(ada.state(), &address, Default::default()).await.unwrap().added_by, ["ada"]);
     ada.stop().await;
 }

@@ -102,7 +102,8 @@ impl Owners {
 fn quorum_of(wait: Wait) -> Quorum {
     #[warn(clippy::wildcard_enum_match_arm)]
     match wait {
-        Wait::All => Quorum::ALL,
+        // No record travels by mail.
+        Wait::All | Wait::Sent => Quorum::ALL,
         Wait::Majority => Quorum::MAJORITY,
         Wait::Online => Quorum::ONLINE,
         Wait::Members(n) => Quorum::of((n as usize).max(1)),

@@ -257,7 +257,13 @@ impl FileSource {
     /// # Errors
     /// `inconclusive` if only offline members may have the blob, and `no_such_key` if no member has it.
     pub(super) async fn blob(&self, state: &State, hash: BlobHash) -> Result<Blob, Failure> {
-        let unasked = match fetch(state, hash, self.timeout_ms).await? {
+        let mut fetched = fetch(state, hash, self.timeout_ms).await?;
+        if let FetchResult::Missing { .. } = fetched
+            && crate::ops::mail::await_blob(&*state.read_engine().await?, hash).await?
+        {
+            fetched = fetch(state, hash, self.timeout_ms).await?;
+        }
+        let unasked = match fetched {
             FetchResult::Found(blob) => return Ok(blob),
             FetchResult::Missing { unasked } => unasked,
         };

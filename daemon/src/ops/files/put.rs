@@ -9,11 +9,12 @@ use crate::engine::{Engine, State};
 use crate::ops::dht::owners::Owners;
 use crate::ops::keys::reader;
 use crate::ops::keys::write::{commit, summarize_members};
+use crate::ops::mail;
 use crate::ops::secrets;
 use chinwag_api::file::cut::{Cuts, Cutter};
 use chinwag_api::file::manifest::{Child, ManifestError};
 use chinwag_api::file::tree::TreeBuilder;
-use chinwag_api::{BlobHash, Failure, FilePutQuery, FileStored, Kind, Room};
+use chinwag_api::{BlobHash, Delivery, Failure, FilePutQuery, FileStored, Kind, Room};
 use chinwag_base::limits::TTL_MS_MAX;
 use chinwag_base::{Blob, FileAttributes, FileName};
 use chinwag_crdt::Op;
@@ -58,6 +59,8 @@ pub(crate) struct Put {
     fewest_copies: usize,
     /// Whether each chunk so far has met the client's wait.
     is_wait_met: bool,
+    /// Whether the client waits for the mail instead of for copies.
+    awaits_mail: bool,
     full_members: BTreeSet<String>,
     silent_members: BTreeSet<String>,
     started: Instant,
@@ -68,6 +71,8 @@ impl Put {
     /// If the name or the query is invalid, or this node is not a member.
     pub(crate) async fn begin(state: &Arc<State>, name: &str, query: FilePutQuery) -> Result<Self, Failure> {
         let engine = state.overlay_engine().await?;
+        let awaits_mail = query.wait == Some(chinwag_api::Wait::Sent) && mail::carries_files(&engine).await?;
+        let query = FilePutQuery { wait: query.wait.filter(|_| !awaits_mail), ..query };
         let name = parse_name(name)?;
         if name.as_str().parse::<BlobHash>().is_ok() {
             return Err(Failure::new(Kind::BadRequest, format!("invalid file name: {name}"))
@@ -107,6 +112,7 @@ impl Put {
             sent_bytes: 0,
             fewest_copies: usize::MAX,
             is_wait_met: true,
+            awaits_mail,
             full_members: BTreeSet::new(),
             silent_members: BTreeSet::new(),
             started,
@@ -248,8 +254,14 @@ impl Put {
         let expires = self.query.ttl_ms.map(|ms| clock::wall().plus_ms(ms).unix_ms());
         let (written, copies) = self.write_name(ops, &owners).await?;
 
+        let sent = if self.awaits_mail { self.await_mail().await? } else { Vec::new() };
+
         let full_count = owners.full_count();
         let offline = owners.into_offline();
+        let mail_note = match offline.is_empty() {
+            true => None,
+            false => engine.query(move |node, _, _| mail::note_on_file(node, len)).await.unwrap_or_default(),
+        };
         let lacking =
             summarize_members(&self.state, written.lacking).await.into_iter().map(|member| member.name);
         self.silent_members.extend(lacking);
@@ -271,9 +283,23 @@ impl Put {
             // An offline owner is silent too, and is listed only once.
             silent: self.silent_members.into_iter().filter(|name| !offline.contains(name)).collect(),
             offline,
+            sent,
+            mail_note,
             after_ms: self.started.elapsed().as_secs_f64() * 1_000.0,
             expires_unix_ms: expires,
         })
+    }
+
+    async fn await_mail(&self) -> Result<Vec<Delivery>, Failure> {
+        let timeout = self.query.timeout_ms.map(Duration::from_millis);
+        let sent = mail::await_file(&self.state, &self.name, timeout).await.map_err(Failure::after_write)?;
+        let unsent = chinwag_api::mail::describe(sent.iter().filter(|it| !it.place.is_sent()));
+        if unsent.is_empty() {
+            return Ok(sent);
+        }
+        Err(Failure::new(Kind::WaitNotMet, format!("{} is saved, but {}", self.name, unsent.join("; ")))
+            .because("--wait is not met; the file keeps replicating, so don't repeat the put")
+            .hint("chinwag status"))
     }
 
     /// Plans the write that names the content with this root `hash` and length.

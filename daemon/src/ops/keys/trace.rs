@@ -10,8 +10,10 @@ use chinwag_api::convert::dot_text;
 use chinwag_api::{Answer, Failure, Kind, Pattern, Trace, TraceMember, TracePath};
 use chinwag_base::limits::TRACED_WRITES_MAX;
 use chinwag_base::{Key, NodeId};
+use chinwag_crdt::Clock;
 use chinwag_gossip::{Delivery, TracedWrite};
 use chinwag_node::Node;
+use chinwag_node::mail::Whereabouts;
 use chinwag_node::queries::KeyQuestion;
 use chinwag_os::hints::quote;
 
@@ -45,9 +47,13 @@ pub(super) async fn assemble(
     let with_names = move |node: &Node, names: &Names, _| {
         let writer = write.dot.replica.node;
         let member = |response: Response| {
-            let is_holder = node.gossip().shown(response.member.id).has(write.dot);
-            let witness = node.gossip().shown(response.member.id).witness_of(write.dot);
-            trace_member(names, response, is_holder, witness)
+            let id = response.member.id;
+            let if_offline = match node.mail().writes(id, &Clock::up_to(write.dot)) {
+                _ if node.gossip().shown(id).has(write.dot) => TracePath::OfflineHolds,
+                Whereabouts::Left(_) => TracePath::Left,
+                _ => TracePath::Offline,
+            };
+            trace_member(names, response, if_offline, node.gossip().shown(id).witness_of(write.dot))
         };
         let mut members = Vec::from_iter(responses.into_iter().map(member));
         members.sort_by_key(|m| (m.id != writer, m.durable_unix_ms.is_none(), m.durable_unix_ms, m.id));
@@ -63,15 +69,19 @@ pub(super) async fn assemble(
     Ok(engine.query(with_names).await?)
 }
 
-/// `is_holder` says whether the member is known to have the write, perhaps only by the word of a `witness`.
-fn trace_member(names: &Names, response: Response, is_holder: bool, witness: Option<NodeId>) -> TraceMember {
+/// `if_offline` is what this daemon knows without an answer, perhaps only by the word of a `witness`.
+fn trace_member(
+    names: &Names,
+    response: Response,
+    if_offline: TracePath,
+    witness: Option<NodeId>,
+) -> TraceMember {
     let Response { member, delivery } = response;
     let (path, from) = match (delivery, member.answer) {
         (Some(Delivery::Arrived(arrived)), _) => arrival_path(arrived.path),
         (Some(Delivery::Forgotten), _) => (TracePath::Forgotten, None),
         (Some(Delivery::Lacks), _) => (TracePath::Lacks, None),
-        (None, Answer::Offline { .. }) if is_holder => (TracePath::OfflineHolds, None),
-        (None, Answer::Offline { .. }) => (TracePath::Offline, None),
+        (None, Answer::Offline { .. }) => (if_offline, None),
         (None, Answer::NotConnected) => (TracePath::Unconnected, None),
         (None, _) => (TracePath::Silent, None),
     };

@@ -1,5 +1,6 @@
 //! Writes to the replicated state.
 
+mod awaited;
 mod batch;
 mod failure;
 mod replaced;
@@ -11,7 +12,7 @@ use super::reader::{self, Scope};
 use crate::engine::{Engine, State, requests};
 use crate::ops::members::summarize;
 use crate::roster::Names;
-use chinwag_api::convert::write_token;
+use awaited::Awaited;
 use chinwag_api::english;
 use chinwag_api::{Failure, Kind, ReachMember, WriteReply};
 use chinwag_base::limits::{BATCH_OPS_MAX, TTL_MS_MAX};
@@ -42,16 +43,19 @@ pub(crate) async fn write(state: &State, mut batch: Batch) -> Result<WriteReply,
 
     let Batch { ops, wait, timeout, has_undo, undo_file, requested, behind } = batch;
     let behind = behind.unwrap_or_default();
+    let awaited = Awaited::new(state, wait, timeout).await?;
+    let (wait_for_copies, timeout) = awaited.for_commit();
     let written = match has_undo {
-        true => undo::commit(state, ops, wait, timeout, undo_file).await,
-        false => commit(state, ops, wait, timeout).await.map(|written| (written, None)),
+        true => undo::commit(state, ops, wait_for_copies, timeout, undo_file).await,
+        false => commit(state, ops, wait_for_copies, timeout).await.map(|written| (written, None)),
     };
     let (written, undo_file) = written.map_err(|failure| requested.locate(failure))?;
 
     let results =
         requested.into_results(&written.outcomes, replaced::describe(state, &written.outcomes).await);
-    let met = written.met && (wait == Wait::Local || behind.is_empty());
-    Ok(WriteReply { met, results, undo_file, inconclusive, behind, ..holders_reply(state, written).await })
+    let reply = awaited.finish(state, written).await?;
+    let met = reply.met && (wait.is_none() || behind.is_empty());
+    Ok(WriteReply { met, results, undo_file, inconclusive, behind, ..reply })
 }
 
 /// Waits until the members in `wait` have all writes that this daemon has.
@@ -63,25 +67,9 @@ pub(crate) async fn wait_for_holders(
     wait: Option<chinwag_api::Wait>,
     timeout: Option<Duration>,
 ) -> Result<WriteReply, Failure> {
-    let wait = wait.map_or(Ok(Wait::Local), batch::wait_of)?;
-    let written = commit(state, Vec::new(), wait, timeout).await?;
-    Ok(holders_reply(state, written).await)
-}
-
-/// The part of a write's reply that says which members have it.
-async fn holders_reply(state: &State, written: Written) -> WriteReply {
-    WriteReply {
-        token: write_token(&written.token),
-        holders: written.holders as u64,
-        of: written.of as u64,
-        met: written.met,
-        lacking: summarize_members(state, written.lacking).await,
-        after_ms: written.after.as_secs_f64() * 1_000.0,
-        results: Vec::new(),
-        undo_file: None,
-        inconclusive: false,
-        behind: Vec::new(),
-    }
+    let awaited = Awaited::new(state, wait, timeout).await?;
+    let (wait, timeout) = awaited.for_commit();
+    awaited.finish(state, commit(state, Vec::new(), wait, timeout).await?).await
 }
 
 /// Like [`write()`], for the daemon's own writes, which may have a [`ReservedPrefix`]. Without

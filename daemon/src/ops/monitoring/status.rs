@@ -90,6 +90,7 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
         behind: stats.missing_writes,
         transfer: stats.transfer,
         receiving: receiving(&engine).await?,
+        mail: crate::ops::mail::status(state, &engine).await?,
         metered: state.is_metered(),
         no_room: engine.query(crate::ops::dht::room::no_room).await?,
         gossip: Gossip {

@@ -41,6 +41,9 @@ pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicte
         engine.check_member()?;
     }
 
+    // The eviction deletes the member's letters, which may be a lost laptop's only copies.
+    let unapplied_writes = crate::ops::mail::read_letters_of(&engine, id).await?;
+
     let members = announced_grants(&engine).await?;
     let is_renewed = |id: &NodeId| renew.as_ref().is_none_or(|ids| ids.contains(id));
     let signed = sign_changes(&engine, overlay, &members, (id, &name), root.as_ref(), is_renewed, &readmit);
@@ -104,6 +107,7 @@ pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicte
         offline,
         unconfirmed,
         relays,
+        unapplied_writes,
         informed,
         connected,
         after_ms,

@@ -43,6 +43,9 @@ pub(crate) async fn invite(state: &State, request: InviteRequest) -> Result<Invi
         host: invite.host.map(|host| host.to_string()),
         open_admins,
         relay: relay.map(|examined| examined.relay),
+        mail_note: engine
+            .query(move |node, _, _| crate::ops::mail::note_on_invite(node, uses as usize))
+            .await?,
     })
 }
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!                         the member's own word     what others report
-//! its writes              kept                      echoed (by a bit), hearsay (by the matrix)
+//! its writes              kept, mailed              echoed (by a bit), hearsay (by the matrix)
 //! its last sighting       seen                      hearsay
 //! ```
 //!
@@ -21,6 +21,8 @@
 //!    only grows.
 //! 4. A pause of this process or a doubt about the member marks the row, and only the answer to a later
 //!    question clears the mark. So a member that returns on its old connection is marked too. See [`Recency`].
+//! 5. A letter is the member's own word too. That of a higher generation replaces all that was kept, that of the
+//!    same one merges, and an older one is ignored.
 
 use crate::state::peer::Peer;
 use crate::state::peer_clock::merge_bounded;
@@ -37,6 +39,8 @@ const LATER_SIGHTING_MS_MIN: u64 = 3_000;
 pub(crate) struct Row {
     /// The member's clock at the end of its last connection; `None` if the two have never met.
     kept: Option<Clock>,
+    /// The writes that the letters of the process in `seen` have shown since then.
+    mailed: Clock,
     /// The process that has last reported its clock to this node, and the last contact with any.
     seen: Sighting,
     recency: Recency,
@@ -62,6 +66,15 @@ enum Recency {
     Marked,
     /// An exchange has begun since the mark.
     Asked,
+}
+
+/// What a member's letters say about it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct MailedWord<'a> {
+    pub(crate) generation: Generation,
+    /// Whether that is the generation of the member's newest record.
+    pub(crate) is_latest: bool,
+    pub(crate) clock: &'a Clock,
 }
 
 /// What the members tell each other about an absent one.
@@ -106,6 +119,7 @@ impl Row {
     pub(super) fn keep(&mut self, peer: &Peer, ours: &Clock) -> &Clock {
         let word = self.own_word(Some(peer), ours);
         self.recency = Recency::Current;
+        self.mailed = Clock::new();
         self.kept.insert(word)
     }
 
@@ -119,13 +133,46 @@ impl Row {
         if let Some(kept) = self.kept_unless_replaced(peer) {
             word.merge(kept);
         }
+        if !self.mailed.is_empty() {
+            word.merge(&self.mailed.only(ours.replicas()));
+        }
         word
     }
 
     /// Rule 3: the process `generation` of the member has reported its whole clock.
     pub(crate) fn on_whole_clock(&mut self, generation: Generation) {
-        self.seen.generation = generation;
+        if std::mem::replace(&mut self.seen.generation, generation) != generation {
+            self.mailed = Clock::new();
+        }
         self.hearsay = None;
+    }
+
+    /// Applies rule 5. Returns whether the word was news.
+    pub(crate) fn merge_mailed(&mut self, word: MailedWord<'_>, peer: Option<&Peer>, ours: &Clock) -> bool {
+        let is_other_process = word.generation != self.seen.generation;
+        if is_other_process {
+            // A member raises its generation only above the records that it is shown. A crash of this node may
+            // have lost the record of the row's generation, and then the lower one must count.
+            let is_older = word.generation < self.seen.generation && !word.is_latest;
+            if is_older || peer.is_some_and(Peer::is_clock_known) {
+                return false;
+            }
+            self.kept = None;
+            self.mailed = Clock::new();
+            self.seen.generation = word.generation;
+            self.forget_echoed();
+            self.hearsay.take_if(|(_, heard)| heard.sighting.generation < word.generation);
+        }
+        // A member without any write has said that too.
+        self.kept.get_or_insert_default();
+        let before = self.mailed.clone();
+        merge_bounded(&mut self.mailed, word.clock, ours);
+        is_other_process || self.mailed != before
+    }
+
+    /// Counts a letter as a sighting. It may be older than the last one.
+    pub(crate) fn on_letter_dated(&mut self, at: WallTime) {
+        self.seen.at = self.seen.at.max(Some(at));
     }
 
     pub(crate) fn on_seen(&mut self, at: WallTime) {
@@ -209,8 +256,8 @@ impl Row {
 
     /// The clocks that this node has without the matrix.
     pub(crate) fn witnessed_clocks<'a>(&'a self, peer: Option<&'a Peer>) -> impl Iterator<Item = &'a Clock> {
-        let echoed = Some(&self.echoed).filter(|echoed| !echoed.is_empty());
-        self.kept_unless_replaced(peer).into_iter().chain(peer.map(Peer::known_clock)).chain(echoed)
+        let others = [&self.mailed, &self.echoed].into_iter().filter(|clock| !clock.is_empty());
+        self.kept_unless_replaced(peer).into_iter().chain(peer.map(Peer::known_clock)).chain(others)
     }
 
     /// All clocks that count for what is shown, by rule 1; none if no member has reported one.

@@ -4,7 +4,7 @@ use super::Client;
 use super::request::JSON;
 use crate::failure::Failure;
 use crate::paths;
-use crate::relay::{Relay, Relays};
+use crate::relay::{Relay, RelayQuery, Relays};
 use hyper::Method;
 use hyper::body::Bytes;
 
@@ -17,12 +17,14 @@ impl Client {
         self.get(paths::RELAYS, self.timeout).await
     }
 
-    /// Adds a relay for all members. For one that is listed already, it only returns the code.
+    /// Adds a relay for all members. For one that is listed already, it only returns the code, unless `query`
+    /// changes its mail.
     ///
     /// # Errors
     /// `bad_request`, `refused` for a fifth relay, `not_member`, `storage`, or a transport error.
-    pub async fn add_relay(&self, address: &str) -> Result<Relay, Failure> {
-        self.send_write(Method::PUT, &relay_path(address), Bytes::new(), JSON, self.timeout).await
+    pub async fn add_relay(&self, address: &str, query: RelayQuery) -> Result<Relay, Failure> {
+        let path = relay_path(address) + &paths::query(&query);
+        self.send_write(Method::PUT, &path, Bytes::new(), JSON, self.timeout).await
     }
 
     /// Removes a relay for all members.

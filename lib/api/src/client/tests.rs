@@ -51,6 +51,7 @@ async fn a_write_is_posted_as_json() {
     let (_dir, socket) = socket();
     let results = vec![Outcome::Incr { key: "n".into(), by: 2, count: Count(5) }];
     let reply = WriteReply {
+        sent: Vec::new(),
         inconclusive: false,
         behind: Vec::new(),
         undo_file: None,

@@ -233,8 +233,8 @@ events! {
     };
     /// A write `from` another member is visible here; `delay` is by the two machines' clocks. With
     /// `overwritten`, a later write had arrived first, so reads never show this one.
-    /// With `by=anti-entropy`, this daemon had missed the write, and has fetched it. With `survives`, the
-    /// write is a delete, and the key keeps content that its writer had not seen.
+    /// With `by=anti-entropy`, this daemon had missed the write, and has fetched it; with `by=mail`, it has
+    /// read it in a letter. With `survives`, the write is a delete, and the key keeps content that its writer had not seen.
     WriteReceived = "write.received", Gossip, Info, Shared [ReceiptOf(WriteLocal)] {
         shared key: String [Subject, Keys],
         shared field: Vec<String> [KeyPath, IfSet],
@@ -438,6 +438,40 @@ events! {
         shared peer: String [Peer],
         private entries: usize,
     };
+    /// Letters with this many new `writes`, or with all that is missing of these `files`, wait for a member (`to`)
+    /// at the `carrier`: a relay's address, or `folder`.
+    MailLeft = "mail.left", Gossip, Info, Shared {
+        shared to: String [Peer],
+        shared writes: u64 [IfSet],
+        shared files: Vec<String> [Keys, IfSet],
+        shared carrier: String,
+    };
+    /// The letters `from` a member have brought this many new `writes`.
+    MailRead = "mail.read", Gossip, Debug, Private {
+        private from: String,
+        private writes: u64,
+        private carrier: String,
+    };
+    /// A letter is damaged or forged, and is skipped. The sender posts its content again.
+    MailDamaged = "mail.damaged", Gossip, Info, Shared { shared peer: String [Peer], shared carrier: String };
+    /// A letter has another version of the `protocol`: `upgrade` chinwag on that machine.
+    MailIncompatible = "mail.incompatible", Gossip, Warn, Shared {
+        shared peer: String [Peer],
+        shared protocol: u16,
+        shared upgrade: String,
+    };
+    /// Mail can't bring all writes that `peer` lacks, or with `behind` that this daemon lacks. Both must be online
+    /// together once.
+    MailMustMeet = "mail.must_meet", Gossip, Warn, Shared { shared peer: String [Peer], shared behind: bool [IfSet] };
+    /// A `carrier` of mail fails, and why; `warn` if it is full, read-only or defective.
+    MailInterrupted = "mail.interrupted", Gossip, Info | Warn, Shared {
+        shared carrier: String [Subject],
+        shared why: String,
+    };
+    /// That carrier works again.
+    MailRestored = "mail.restored", Gossip, Info, Shared [Ends(MailInterrupted)] {
+        shared carrier: String [Subject],
+    };
     /// The `--on-member` command failed, with the first line of its standard error.
     HookFailed = "hook.failed", Daemon, Warn, Redacted { private of: String, private why: String };
     /// The command is too slow, so it skips an event, and `suppressed` more. It still gets each member's
@@ -617,12 +651,15 @@ events! {
         shared address: String [Subject],
         private why: Option<String>,
     };
-    /// On a relay: it serves the members that know it at `address`.
+    /// On a relay: it serves the members that know it at `address`, and keeps their letters in `mail`.
     RelayStarted = "relay.started", Net, Info, Private {
         private address: String,
         private listen: Vec<String>,
         private release: Word,
+        private mail: PathBuf,
     };
+    /// On a relay: it can't keep or read letters, and why. Logged again only for another reason.
+    RelayMailFailed = "relay.mail_failed", Net, Warn, Private { private why: String };
     /// On a relay: the machine with the id `peer` has connected from `address`.
     RelayPeerConnected = "relay.peer_connected", Net, Info, Private {
         private peer: NodeId,

@@ -63,6 +63,8 @@ pub(super) fn words(event: &NodeEvent, reporters: &Reporters, upper_bounds: bool
         EventKind::SyncDone => sync_done(fact),
         EventKind::TransferProgress => transfer_progress(fact),
         EventKind::TransferDone => transfer_done(fact),
+        EventKind::MailLeft => mail_left(fact),
+        EventKind::MailMustMeet => mail_must_meet(fact),
         EventKind::Converged => converged(fact),
         EventKind::ConvergedOnline => converged_online(fact),
         EventKind::ConvergedKnown => converged_known(fact),
@@ -265,6 +267,8 @@ fn write_received(fact: &Fact) -> String {
         format!(" in a state transfer{}", clause(" from ", fact.name("peer")))
     } else if fact.says("by", "anti-entropy") {
         " by anti-entropy".to_owned()
+    } else if fact.says("by", "mail") {
+        " by mail".to_owned()
     } else {
         // A delay that would be negative, because the writer's clock is ahead, is logged as zero.
         let delay = fact.duration("delay_ms").filter(|_| !fact.is_zero("delay_ms"));
@@ -419,6 +423,29 @@ fn transfer_done(fact: &Fact) -> String {
         each_does(fact, "copy"),
         notes([fact.duration("after_ms")])
     )
+}
+
+// Mail
+
+fn mail_left(fact: &Fact) -> String {
+    let files = fact.keys_of_summary("files");
+    let content = match fact.number("writes") {
+        Some(writes) => counted(writes, "write"),
+        None if files.is_empty() => "letters".to_owned(),
+        None => format!("the {} {}", english::by_number(files.len(), "file", "files"), english::list(&files)),
+    };
+    let place = match fact.says("carrier", "folder") {
+        true => " in the folder for mail".to_owned(),
+        false => clause(" at ", fact.name("carrier")),
+    };
+    format!("{} {content}{}{place}", each_does(fact, "leave"), clause(" for ", fact.name("to")))
+}
+
+fn mail_must_meet(fact: &Fact) -> String {
+    let peer = fact.name("peer").unwrap_or("a member".to_owned());
+    let direction = if fact.is_set("behind") { "from" } else { "to" };
+    let finding = fact.reporters_do("find");
+    format!("{finding} that mail can't bring all writes {direction} {peer}, so they must be online together")
 }
 
 #[cfg(test)]

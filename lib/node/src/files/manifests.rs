@@ -35,6 +35,13 @@ pub enum Children {
     Manifests(Vec<BlobHash>),
 }
 
+impl Children {
+    pub(crate) fn hashes(&self) -> &[BlobHash] {
+        let (Children::Chunks(hashes) | Children::Manifests(hashes)) = self;
+        hashes
+    }
+}
+
 /// Decodes a manifest; `None` if it is invalid. The format belongs to the API.
 pub type ManifestDecoder = fn(&[u8]) -> Option<Children>;
 

@@ -21,6 +21,7 @@ impl Node {
         // The id doesn't show which part has the request. The others ignore it.
         self.pending_reads.cancel(request);
         self.queries.cancel(request);
+        self.mail.cancel(request);
         self.gossip.handle(now, chinwag_gossip::Input::Cancel { request });
         self.dht.handle(now, chinwag_dht::Input::Cancel { request });
     }

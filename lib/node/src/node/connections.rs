@@ -33,6 +33,7 @@ impl Node {
             self.gossip.handle(now, chinwag_gossip::Input::PeerUp { peer });
         }
         self.keys_first.on_peer_up(now, peer);
+        self.mail.wake();
         self.dht.handle(now, chinwag_dht::Input::PeerUp { peer });
         self.repeat_queries(peer);
     }
@@ -63,6 +64,7 @@ impl Node {
         self.dht.handle(now, chinwag_dht::Input::PeerDown { peer });
         self.keys_first.on_peer_down(peer, &self.gossip);
         self.queries.on_peer_down(peer);
+        self.mail.on_members_changed();
     }
 
     /// Applies a change of the access list to the open connections.

@@ -7,8 +7,8 @@ use super::{Node, OUTDATING_PAUSE_MS_MIN};
 use crate::event::Event;
 use crate::files::{self, Manifests};
 use crate::io::{Output, Reply};
-use crate::relays;
 use crate::wire::{self, Frame, RELAY_SLOT};
+use crate::{mail, relays};
 use chinwag_base::{Core, Lane, Moment, NodeId};
 use chinwag_gossip::AbandonReason;
 use std::time::Duration;
@@ -30,6 +30,8 @@ impl Node {
 
             // Changes of the members are passed first, because they may cause outputs of the other cores.
             self.feed.pass_changes(now, &mut self.membership, &mut self.gossip, &mut self.dht);
+            // A barrier must know of the unread mail before it learns that the search has ended.
+            is_idle &= !self.advance_mail(now);
             if self.is_search_awaited && !self.membership.is_searching() {
                 self.is_search_awaited = false;
                 self.gossip.handle(now, chinwag_gossip::Input::SearchEnded);
@@ -76,7 +78,9 @@ impl Node {
                 {
                     self.gossip.handle(now, chinwag_gossip::Input::Resumed);
                     self.sightings.on_paused(now, Duration::from_millis(ms));
+                    self.mail.on_resumed();
                 }
+                self.mail.wake();
                 Output::Event(Event::Membership(event))
             }
         };
@@ -144,8 +148,17 @@ impl Node {
             From::Reply { request: Manifests::REQUEST, reply } => {
                 return self.pins.on_manifest(now, reply, &self.gossip, &mut self.dht);
             }
+            From::Reply { request, reply } if let Some(number) = mail::number_of(request) => {
+                let (mail, cores) = self.mail_with_cores();
+                return mail.on_dht_reply(now, cores, number, reply);
+            }
             From::Reply { request, reply } => Output::Reply { request, reply: Reply::Dht(reply) },
-            From::Event(event) => Output::Event(Event::Dht(event)),
+            From::Event(event) => {
+                if let chinwag_dht::Event::Damaged { .. } | chinwag_dht::Event::Collected { .. } = event {
+                    self.mail.on_blob_lost();
+                }
+                Output::Event(Event::Dht(event))
+            }
         };
         self.outputs.push_back(output);
     }
@@ -164,6 +177,9 @@ impl Node {
         self.outputs.extend(changes.copy.map(Output::StoreRelays));
         if let Some(used) = changes.used {
             self.membership.handle(now, chinwag_membership::Input::Relays(used));
+        }
+        if let Some(addresses) = changes.with_mail {
+            self.mail.set_relays(&Vec::from_iter(addresses.iter().map(|at| at.keypair(self.overlay).id())));
         }
     }
 }

@@ -19,6 +19,7 @@ use std::fs::{File, Metadata};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
+use std::time::SystemTime;
 
 #[derive(Debug, Clone)]
 pub struct OpenDir {
@@ -67,6 +68,15 @@ impl OpenDir {
     /// The names of the entries, in no particular order.
     pub fn names(&self) -> io::Result<Vec<OsString>> {
         self.handle.entries()?.map(|entry| Ok(entry?.file_name())).collect()
+    }
+
+    /// The names of at most `count_max` entries, without those that aren't UTF-8.
+    pub fn first_names(&self, count_max: usize) -> io::Result<Vec<String>> {
+        let mut names = Vec::new();
+        for entry in self.handle.entries()?.take(count_max) {
+            names.extend(entry?.file_name().into_string());
+        }
+        Ok(names)
     }
 
     /// Makes the creation, renaming and removal of the entries durable.
@@ -148,6 +158,12 @@ impl Location {
         })
     }
 
+    /// The size in bytes and the time of the last change; `None` unless this is a regular file.
+    pub fn size_and_time(&self) -> io::Result<Option<(u64, SystemTime)>> {
+        let about = self.dir.handle.symlink_metadata(&self.name)?;
+        Ok(if about.is_file() { Some((about.len(), about.modified()?.into_std())) } else { None })
+    }
+
     pub fn read_link(&self) -> io::Result<PathBuf> {
         self.dir.handle.read_link_contents(&self.name)
     }
@@ -219,7 +235,7 @@ impl Location {
     }
 
     /// Replaces the file at `to`, if there is one.
-    pub(super) fn rename_over(&self, to: &Location) -> io::Result<()> {
+    pub fn rename_over(&self, to: &Location) -> io::Result<()> {
         imp::rename_over(self, to)
     }
 
@@ -244,7 +260,7 @@ impl Location {
     }
 
     /// Removes an empty directory.
-    pub(super) fn remove_dir(&self) -> io::Result<()> {
+    pub fn remove_dir(&self) -> io::Result<()> {
         self.dir.handle.remove_dir(&self.name)
     }
 

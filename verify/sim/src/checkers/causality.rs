@@ -134,7 +134,7 @@ impl Causality {
                 self.pasts.on_cells_received(delivery.host, Some(from), &Default::default());
                 delivery.write.map(|_| Verdict::Exempt(Exemption::Transfer))
             }
-            Source::Push | Source::Fetch(_) => {
+            Source::Push | Source::Fetch(_) | Source::Mail(_) => {
                 let dot = delivery.write?;
                 let verdict = order::judge(&self.pasts, delivery, dot);
                 self.pasts.on_write_received(delivery, dot, &verdict);

@@ -19,6 +19,8 @@ pub struct HouseholdPlan {
     pub is_in_shifts: bool,
     /// The number of relay servers. Each host can dial them, and the founder adds them at its start.
     pub relays: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mail: Option<super::MailCarrier>,
 }
 
 /// How a relay server behaves.

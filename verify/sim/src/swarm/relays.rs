@@ -6,8 +6,8 @@ use super::NOT_EMPTY;
 use crate::checkers::relays::SETTLE_TIME;
 use crate::observation::{Damage, Host};
 use crate::plan::{
-    Action, DiskPlan, HouseholdPlan, LaptopPlan, NetworkPlan, Plan, PlannedOp, RelayMode, StatePlan, Step,
-    Transport, WaitFor,
+    Action, DiskPlan, HouseholdPlan, LaptopPlan, MailCarrier, NetworkPlan, Plan, PlannedOp, RelayMode,
+    StatePlan, Step, Transport, WaitFor,
 };
 use chinwag_membership::Profile;
 use rand::seq::IndexedRandom;
@@ -18,6 +18,8 @@ use std::ops::Range;
 
 /// Lower seeds draw no such plan, so that the fixed seeds of the tests and the gate keep their plans.
 const FIRST_SEED: u64 = 1_799_220_000_000;
+/// The same for the mail at the first server.
+const FIRST_MAIL_SEED: u64 = 1_799_545_000_000;
 /// One seed in this many draws such a plan. No other kind of plan has this remainder.
 const SEED_INTERVAL: u64 = 16;
 const SEED_REMAINDER: u64 = 1;
@@ -43,6 +45,7 @@ pub(super) fn draw(seed: u64) -> Plan {
         firewalled: (0..hosts).map(Host).collect(),
         isolated: (0..hosts).map(Host).filter(|_| rng.random_bool(hard_share)).collect(),
         relays,
+        mail: (seed >= FIRST_MAIL_SEED && rng.random_bool(0.7)).then_some(MailCarrier::Relay),
         ..HouseholdPlan::default()
     };
     let transport = if rng.random_bool(0.3) { Transport::Tcp } else { Transport::Quic };

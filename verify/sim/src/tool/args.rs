@@ -1,7 +1,7 @@
 //! Command-line flags. Their doc comments are the help text.
 
 use chinwag_membership::Profile;
-use chinwag_sim::plan::{HOSTS_MAX, Transport};
+use chinwag_sim::plan::{HOSTS_MAX, MailCarrier, Transport};
 use chinwag_sim::swarm::Overrides;
 use clap::Parser;
 use std::path::PathBuf;
@@ -60,8 +60,11 @@ pub(crate) struct Args {
     /// Draw only laptops behind routers, whose relay servers restart, freeze and lie
     #[arg(long, conflicts_with_all = ["nodes", "loss", "partition", "writes", "duration", "profile", "transport", "quiet", "laptops", "files", "households", "shifts"])]
     pub(crate) relays: bool,
+    /// Draw only laptops that are never awake together, with a faulty carrier of mail: relay or folder
+    #[arg(long, value_name = "CARRIER", value_parser = carrier, conflicts_with_all = ["nodes", "loss", "partition", "writes", "duration", "profile", "transport", "quiet", "laptops", "households", "shifts", "relays"])]
+    pub(crate) mail: Option<MailCarrier>,
     /// Run the plan in this TOML file instead of drawing one
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "seeds", "nodes", "loss", "partition", "writes", "duration", "profile", "transport", "quiet", "laptops", "files", "households", "shifts", "relays"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "seeds", "nodes", "loss", "partition", "writes", "duration", "profile", "transport", "quiet", "laptops", "files", "households", "shifts", "relays", "mail"])]
     pub(crate) scenario: Option<PathBuf>,
     /// Write the plan of the first seed to this TOML file, without running it
     #[arg(long, value_name = "FILE")]
@@ -109,6 +112,7 @@ impl Args {
             households: self.households,
             shifts: self.shifts,
             relays: self.relays,
+            mail: self.mail,
         }
     }
 
@@ -128,6 +132,7 @@ impl Args {
         words.extend(self.households.then(|| "--households".to_owned()));
         words.extend(self.shifts.then(|| "--shifts".to_owned()));
         words.extend(self.relays.then(|| "--relays".to_owned()));
+        words.extend(self.mail.map(|carrier| format!("--mail {carrier:?}").to_lowercase()));
         format!("cargo run --release -p chinwag-sim -- {} --trace", words.join(" "))
     }
 }
@@ -162,6 +167,14 @@ fn profile(text: &str) -> Result<Profile, String> {
         "lan" => Ok(Profile::Lan),
         "wan" => Ok(Profile::Wan),
         _ => Err("fast, lan or wan".to_owned()),
+    }
+}
+
+fn carrier(text: &str) -> Result<MailCarrier, String> {
+    match text {
+        "relay" => Ok(MailCarrier::Relay),
+        "folder" => Ok(MailCarrier::Folder),
+        _ => Err("relay or folder".to_owned()),
     }
 }
 

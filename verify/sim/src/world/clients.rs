@@ -141,6 +141,7 @@ impl World {
             }
             (OpenRequest::Barrier(op), Reply::Gossip(Barrier(Ok(())))) => {
                 self.count("barriers_passed");
+                self.report_barrier(host, node);
                 self.submit_write(host, request.0, vec![op], WaitFor::Local);
             }
             (OpenRequest::Barrier(_), _) => self.count("barriers_timed_out"),

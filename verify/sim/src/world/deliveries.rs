@@ -13,6 +13,7 @@ impl World {
             Path::Pushed { .. } | Path::Relayed { .. } => Some(Source::Push),
             Path::Synced { from } => self.host_of(&from).map(Source::Fetch),
             Path::Transferred { from } => self.host_of(&from).map(Source::Transfer),
+            Path::Mailed { from } => self.host_of(&from).map(Source::Mail),
         };
         let source = source.expect("a source, because only hosts send frames");
         if source == Source::Local {

@@ -93,6 +93,7 @@ impl World {
     }
 
     fn output(&mut self, host: Host, process: ProcessId, output: Output, node: &mut Node) {
+        self.report_post(host, &output, node);
         match output {
             Output::Send { to, lane, slot, bytes } => {
                 self.report_chunk_out(host, lane, &bytes);
@@ -144,6 +145,8 @@ impl World {
                 let at = self.now + self.draw_fsync_duration(host);
                 self.queue.put(at, SimEvent::MembersStored { host, process, serial });
             }
+            Output::MailJob { number, job } => self.start_mail_job(host, process, number, job),
+            Output::MailFolder { number, request } => self.ask_folder(host, process, number, request),
             Output::AccessChanged => self.apply_access_list(host, node.membership()),
             Output::Reply { request, reply } => self.on_reply(host, request, reply, node),
             Output::Event(event) => self.event(host, event, node),
@@ -209,6 +212,7 @@ impl World {
             self.measure(host);
             self.compare_with_peers(host);
             self.report_view(host);
+            self.report_mail(host);
             self.poll_handoff_wait(host);
         }
     }

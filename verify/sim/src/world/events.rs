@@ -25,6 +25,7 @@ impl World {
                 }
                 self.dht_event(&event);
             }
+            Event::Mail(event) => self.mail_event(&event),
             Event::FrameRefused { .. } => self.count("frames_refused"),
         }
     }
@@ -145,6 +146,7 @@ impl World {
                     Path::Relayed { .. } => "applied_relayed",
                     Path::Synced { .. } => "applied_synced",
                     Path::Transferred { .. } => "applied_joined",
+                    Path::Mailed { .. } => "applied_mailed",
                 });
                 if let chinwag_crdt::ChangeKind::Set { concurrent: true, .. } = change.what {
                     self.count("concurrent_writes");

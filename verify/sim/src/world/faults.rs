@@ -5,8 +5,8 @@ use super::machine::{Link, ProcessState, overlay};
 use super::sim_event::{ProcessId, SimEvent};
 use super::time::Pause;
 use super::{World, clients};
-use crate::observation::{Damage, Fact, Host, LostWrite, Stop};
-use crate::plan::{Action, FilePlan, RelayMode, StatePlan, Transport};
+use crate::observation::{Damage, Fact, Host, LostWrite, MailFact, Stop};
+use crate::plan::{Action, CarrierMode, FilePlan, MailCarrier, RelayMode, StatePlan, Transport};
 use chinwag_base::{Generation, Key, Moment, Value, tag};
 use chinwag_crdt::{Effect, Entry};
 use chinwag_dht::{BlobDisk, IndexEntry, RecordKey};
@@ -54,6 +54,8 @@ impl World {
             Action::SwapAddresses { one, other } => self.swap_addresses(one, other),
             Action::Renumber { host } => self.renumber(host),
             Action::Relay { relay, mode } => self.set_relay_mode(relay, mode),
+            Action::Carrier { mode } => self.set_carrier_mode(mode),
+            Action::AwaitSent { host } => self.await_sent(host),
             Action::Portal { host } => self.enter_portal(host),
             Action::Cut { from, to } => self.cut(from, to),
             Action::Restore { from, to } => self.restore(from, to),
@@ -64,6 +66,7 @@ impl World {
             Action::Clock { host, by_ms } => {
                 self.count("clock_jumps");
                 self.machines[host.index()].ahead_ms += by_ms;
+                self.observe(Fact::Mail(MailFact::ClockChanged));
             }
             Action::SlowDisk { host, fsync_ms } => {
                 self.count("slow_disks");
@@ -197,6 +200,9 @@ impl World {
             // Makes the node announce its room for chunks, which only the plan limits.
             self.feed(host, chinwag_dht::Input::DiskSpace { usable_bytes: 1 << 30 });
             self.report_blob_disk(host);
+        }
+        if self.plan.mail() == Some(MailCarrier::Folder) {
+            self.feed(host, chinwag_node::mail::Input::Folder(true));
         }
         let phase = std::time::Duration::from_micros(self.rng.random_range(0..1_000_000));
         self.queue.put(self.now + phase, SimEvent::Wall(host, process));
@@ -503,6 +509,7 @@ impl World {
         self.restore_all();
         self.network.loss = self.plan.network.loss;
         (0..self.plan.relays()).for_each(|relay| self.set_relay_mode(relay, RelayMode::Sound));
+        self.set_carrier_mode(CarrierMode::Sound);
         for host in self.hosts() {
             self.resume(host, Pause::Stall);
             self.set_metered(host, false);

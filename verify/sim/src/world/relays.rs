@@ -9,9 +9,9 @@ use super::World;
 use super::machine::{FOUNDER, overlay};
 use super::sim_event::SimEvent;
 use crate::observation::{Fact, Host, WaitFor};
-use crate::plan::{RelayMode, Transport};
+use crate::plan::{CarrierMode, MailCarrier, RelayMode, Transport};
 use chinwag_base::relay::RelayAddress;
-use chinwag_base::{AccessChange, Core, Lane, NodeId, Removal, Value};
+use chinwag_base::{AccessChange, Core, Lane, NodeId, Removal, Value, mail};
 use chinwag_crdt::Op;
 use chinwag_membership::{
     DialFailure, DisconnectCause, FromRelay, Input as Membership, Message, RelayServer, Route, ServerInput,
@@ -39,6 +39,8 @@ pub(crate) enum RelayEvent {
     /// The founder writes the server's key.
     Add,
     Tick,
+    /// The disk finishes the oldest request for mail.
+    Mail,
     /// The handshakes of a dial end now, unless their packets are lost.
     Dialled {
         host: Host,
@@ -73,6 +75,7 @@ pub(crate) struct Relay {
     pub(super) id: NodeId,
     pub(super) mode: RelayMode,
     rules: RelayServer,
+    mail_requests: VecDeque<(NodeId, mail::Request)>,
     dials: BTreeMap<Host, SessionId>,
     /// The sessions that the members have, and those that the server has.
     member_ends: BTreeMap<Host, SessionId>,
@@ -94,6 +97,7 @@ impl Relay {
             address,
             mode: RelayMode::Sound,
             rules: RelayServer::new(overlay()),
+            mail_requests: VecDeque::new(),
             dials: BTreeMap::new(),
             member_ends: BTreeMap::new(),
             server_ends: BTreeMap::new(),
@@ -194,10 +198,15 @@ impl World {
         match event {
             RelayEvent::Add => {
                 let key = chinwag_node::relays::key(&self.relays[relay].address);
-                let value = Value::new(relay.to_string().as_bytes()).expect("a value, because it is short");
+                // The checkers need a value that no other write has.
+                let value = match (relay, self.plan.mail()) {
+                    (0, Some(MailCarrier::Relay)) => chinwag_node::relays::value(true),
+                    _ => Value::new(relay.to_string().as_bytes()).expect("a value, because it is short"),
+                };
                 self.write_ops(FOUNDER, vec![Op::Set { key, value }], WaitFor::Local);
             }
             RelayEvent::Tick => self.tick_relay(relay),
+            RelayEvent::Mail => self.answer_mail(relay),
             RelayEvent::Dialled { host, session } => self.on_relay_dialled(relay, host, session),
             RelayEvent::DialTimedOut { host, session } => {
                 self.fail_relay_dial(relay, host, session, DialFailure::TimedOut);
@@ -329,6 +338,7 @@ impl World {
         self.observe(Fact::RelayChanged { relay, mode });
         if matches!(mode, RelayMode::Stopped | RelayMode::Killed) {
             self.relays[relay].rules = RelayServer::new(overlay());
+            self.relays[relay].mail_requests.clear();
             for (host, session) in std::mem::take(&mut self.relays[relay].server_ends) {
                 if mode == RelayMode::Stopped || self.plan.network.transport == Transport::Tcp {
                     self.post(relay, host, session, Direction::ToMember, Packet::Close);
@@ -348,6 +358,16 @@ impl World {
                 self.count("frames_forged_by_relays");
                 self.post(relay, host, session, Direction::ToMember, Packet::Frame(forged));
             }
+        }
+    }
+
+    fn answer_mail(&mut self, relay: usize) {
+        if self.relays[relay].mode == RelayMode::Frozen || self.carrier.mode() == CarrierMode::Hanging {
+            return self.schedule(relay, RETRY_INTERVAL, RelayEvent::Mail);
+        }
+        if let Some((member, request)) = self.relays[relay].mail_requests.pop_front() {
+            let answer = self.carrier.answer(member, request, &mut self.rng);
+            self.serve(relay, ServerInput::Mail(answer));
         }
     }
 
@@ -374,6 +394,11 @@ impl World {
             let (peer, packet) = match output {
                 ServerOutput::Send { to, message } => (to, Packet::Frame(message.encode())),
                 ServerOutput::Close { peer, .. } => (peer, Packet::Close),
+                ServerOutput::Mail { member, request } => {
+                    self.relays[relay].mail_requests.push_back((member, request));
+                    self.schedule(relay, super::mail::REQUEST_TIME, RelayEvent::Mail);
+                    continue;
+                }
             };
             let host = self.host_of(&peer).expect("a host, because only hosts connect");
             let ends = &mut self.relays[relay].server_ends;

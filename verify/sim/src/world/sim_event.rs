@@ -1,6 +1,7 @@
 //! The events of a run.
 
 use super::circuits::Carrier;
+use super::mail::MailEvent;
 use super::relays::RelayEvent;
 use crate::observation::Host;
 use chinwag_base::Lane;
@@ -106,6 +107,8 @@ pub(crate) enum SimEvent {
     },
     /// An event of the relay server with this number.
     Relay(usize, RelayEvent),
+    /// A job or a request to the folder ends.
+    Mail(Host, ProcessId, MailEvent),
     /// A connection ended; informs the end `to`.
     Lost {
         connection: ConnectionId,
@@ -202,6 +205,7 @@ impl SimEvent {
             SimEvent::CheckCircuit(_) => 43,
             SimEvent::Relay(..) => 60,
             SimEvent::CheckServerDial { .. } => 61,
+            SimEvent::Mail(..) => 62,
             SimEvent::Evict(_) => 19,
             SimEvent::Recover(..) => 20,
             SimEvent::FileStep(..) => 21,

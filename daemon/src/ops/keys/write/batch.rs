@@ -11,7 +11,6 @@ use chinwag_api::{
 };
 use chinwag_base::{Key, Value};
 use chinwag_crdt::{CounterBase, LeaseDuration, Op, Outcome};
-use chinwag_gossip::Wait;
 use chinwag_os::clock;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -19,7 +18,7 @@ use std::time::Duration;
 /// A write request, converted to CRDT operations.
 pub(crate) struct Batch {
     pub(super) ops: Vec<Op>,
-    pub(super) wait: Wait,
+    pub(super) wait: Option<chinwag_api::Wait>,
     pub(super) timeout: Option<Duration>,
     pub(super) has_undo: bool,
     /// The undo file to continue.
@@ -41,13 +40,12 @@ impl Batch {
             ops.extend(convert(&operation).map_err(|failure| failure.at(index))?);
             requested.push((operation.op, ops.len()));
         }
-        let wait = request.wait.map_or(Ok(Wait::Local), wait_of)?;
         let timeout = request.timeout_ms.map(Duration::from_millis);
         let has_undo = request.undo || request.undo_file.is_some();
         let undo_file = request.undo_file;
         Ok(Batch {
             ops,
-            wait,
+            wait: request.wait,
             timeout,
             has_undo,
             undo_file,
@@ -189,17 +187,6 @@ fn plain_ops(key: Key, op: &WriteOp) -> Result<Vec<Op>, Failure> {
 /// missed.
 fn if_present(removal: Op) -> Op {
     Op::IfPresent { op: Box::new(removal) }
-}
-
-pub(super) fn wait_of(wait: chinwag_api::Wait) -> Result<Wait, Failure> {
-    #[warn(clippy::wildcard_enum_match_arm)]
-    match wait {
-        chinwag_api::Wait::Members(n) => Ok(Wait::Count(n as usize)),
-        chinwag_api::Wait::Majority => Ok(Wait::Majority),
-        chinwag_api::Wait::All => Ok(Wait::All),
-        chinwag_api::Wait::Online => Ok(Wait::Online),
-        other => Err(Failure::new(Kind::BadRequest, format!("a write can't wait for `{other}`"))),
-    }
 }
 
 #[warn(clippy::wildcard_enum_match_arm)]

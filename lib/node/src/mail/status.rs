@@ -1,0 +1,226 @@
+//! Where the writes and the files for each member are.
+
+use super::client::Client;
+use super::context::has_too_many_members;
+use super::{Carrier, Mail};
+use crate::files;
+use chinwag_base::mail::{Mailbox, Refusal};
+use chinwag_base::relay::RelayAddress;
+use chinwag_base::{FileName, NodeId};
+use chinwag_crdt::Clock;
+use chinwag_gossip::Gossip;
+use chinwag_membership::Membership;
+
+/// The better ones sort first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Whereabouts {
+    /// The member has said that it has them.
+    OnDisk,
+    /// The member gets them when it reads this carrier. That is no copy, because a carrier may lose its letters.
+    Left(Carrier),
+    /// They are on their way to the member or to a carrier.
+    Sending,
+    OnlyHere(Obstacle),
+}
+
+/// Why something is neither on a member's disk nor on its way. Those that say more sort first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Obstacle {
+    /// The member lacks a write that is neither in this node's log nor in its parcels.
+    MustMeet,
+    /// The next parcels follow when the member has read those that wait.
+    MailboxFull,
+    /// The next chunks follow when the member has taken those that wait.
+    Instalments,
+    /// This node lacks chunks of a file that it has put.
+    ChunksMissing,
+    /// This end of the mailbox pays for its traffic, so no chunks travel.
+    Metered(NodeId),
+    /// The member hasn't been seen for a month, so it gets no chunks.
+    LongSilent,
+    /// The member has left no note, so it isn't known to read this carrier.
+    NoNote,
+    /// The carrier has a [`Problem`].
+    Carrier(Carrier),
+    /// The overlay is too large for mail, or for files in the mail.
+    TooManyMembers,
+    /// This node is incomplete, or is no member.
+    Inactive,
+    NoCarrier,
+}
+
+/// As text, it follows the carrier's name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
+pub enum Problem {
+    /// The last dial of the relay server has failed.
+    #[display("is unreachable")]
+    Unreachable,
+    /// It hasn't answered for seconds.
+    #[display("does not answer")]
+    Hangs,
+    Refuses(Refusal),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CarrierStatus {
+    pub carrier: Carrier,
+    pub problem: Option<Problem>,
+    /// About the size of the files that it holds for one member at a time; `None` until it has said so.
+    pub instalment_bytes: Option<u64>,
+}
+
+/// The node's mail, for reading.
+#[derive(Clone, Copy)]
+pub struct MailView<'a> {
+    pub(crate) mail: &'a Mail,
+    pub(crate) membership: &'a Membership,
+    pub(crate) gossip: &'a Gossip,
+}
+
+impl MailView<'_> {
+    pub fn carriers(self) -> Vec<CarrierStatus> {
+        let status = |(carrier, client): (&Carrier, &Client)| CarrierStatus {
+            carrier: *carrier,
+            problem: client.problem(),
+            instalment_bytes: client.instalment_bytes(),
+        };
+        self.mail.clients.iter().map(status).collect()
+    }
+
+    /// Why no member gets mail now.
+    pub fn obstacle(self) -> Option<Obstacle> {
+        if self.mail.clients.is_empty() {
+            Some(Obstacle::NoCarrier)
+        } else if has_too_many_members(self.membership) {
+            Some(Obstacle::TooManyMembers)
+        } else {
+            (!self.mail.is_active).then_some(Obstacle::Inactive)
+        }
+    }
+
+    /// The number of members up to which files travel, because each of them owns all chunks.
+    pub fn file_members_max(self) -> usize {
+        self.mail.owners
+    }
+
+    pub fn carries_files(self) -> bool {
+        self.mail.carries_files(self.membership)
+    }
+
+    /// `None` for the folder.
+    pub fn relay_address(self, carrier: Carrier) -> Option<RelayAddress> {
+        self.membership.relays().find(|relay| Carrier::Relay(relay.id) == carrier).map(|relay| relay.address)
+    }
+
+    /// Where `writes` are on their way to `member`. They are in this node's clock.
+    pub fn writes(self, member: NodeId, writes: &Clock) -> Whereabouts {
+        if self.gossip.kept(member).clock().contains_all(writes) {
+            return Whereabouts::OnDisk;
+        }
+        self.best(member, |carrier, client| match client.outbox(member) {
+            Some(outbox) if outbox.has_left(writes) => Whereabouts::Left(carrier),
+            _ => self.prospect(carrier, client, member),
+        })
+    }
+
+    /// Where the files are that this node has to send to `member`, and the names of those that it may lack.
+    pub fn files(self, member: NodeId) -> (Whereabouts, Vec<FileName>) {
+        self.selected_files(member, |_| true)
+    }
+
+    /// Where the file `name` is on its way to `member`, if this node has put it.
+    pub fn file(self, member: NodeId, name: &FileName) -> Whereabouts {
+        self.selected_files(member, |other| other == name).0
+    }
+
+    fn selected_files(
+        self,
+        member: NodeId,
+        is_selected: impl Fn(&FileName) -> bool,
+    ) -> (Whereabouts, Vec<FileName>) {
+        if !files::has_any(self.gossip.replica()) {
+            return (Whereabouts::OnDisk, Vec::new());
+        }
+        if !self.carries_files() {
+            return (Whereabouts::OnlyHere(self.obstacle().unwrap_or(Obstacle::TooManyMembers)), Vec::new());
+        }
+
+        // The inventory follows a new file only after a pause.
+        let version =
+            self.mail.inventory.version().filter(|_| self.mail.inventory.has_scanned(self.gossip.replica()));
+        let on = |carrier: Carrier, client: &Client| {
+            let outbox = client.outbox(member).filter(|outbox| outbox.follows(version));
+            match outbox.and_then(|outbox| outbox.files(&is_selected)) {
+                Some((Whereabouts::Sending, names)) => (self.prospect(carrier, client, member), names),
+                Some(known) => known,
+                None => (self.prospect(carrier, client, member), Vec::new()),
+            }
+        };
+        let known = self.mail.clients.iter().map(|(carrier, client)| on(*carrier, client)).min();
+        match known {
+            // A connection brings no chunks either then.
+            Some(metered @ (Whereabouts::OnlyHere(Obstacle::Metered(_)), _)) => metered,
+            known => {
+                let best = self.best(member, |carrier, client| on(carrier, client).0);
+                (best, known.map(|(_, names)| names).unwrap_or_default())
+            }
+        }
+    }
+
+    fn best(self, member: NodeId, on: impl Fn(Carrier, &Client) -> Whereabouts) -> Whereabouts {
+        let is_reachable = self.gossip.live(member).is_some() && !self.mail.absences.away().contains(&member);
+        let direct =
+            if is_reachable { Whereabouts::Sending } else { Whereabouts::OnlyHere(Obstacle::NoCarrier) };
+        match self.obstacle() {
+            Some(obstacle) => direct.min(Whereabouts::OnlyHere(obstacle)),
+            None => {
+                self.mail.clients.iter().map(|(carrier, client)| on(*carrier, client)).fold(direct, Ord::min)
+            }
+        }
+    }
+
+    /// What becomes of a letter for `member` that is not posted yet.
+    fn prospect(self, carrier: Carrier, client: &Client, member: NodeId) -> Whereabouts {
+        if client.problem().is_some() {
+            return Whereabouts::OnlyHere(Obstacle::Carrier(carrier));
+        }
+        let obstacle =
+            client.outbox(member).and_then(|outbox| outbox.obstacle()).filter(|_| !client.is_unlisted());
+        obstacle.map_or(Whereabouts::Sending, Whereabouts::OnlyHere)
+    }
+
+    /// Whether `member` has said that its mail can't bring all writes that this node lacks.
+    pub fn is_behind(self, member: NodeId) -> bool {
+        self.mail.clients.values().any(|client| client.must_meet(member))
+    }
+
+    /// The number of writes that the letters of `member` show, and that this node lacks.
+    pub fn unapplied_writes(self, member: NodeId) -> u64 {
+        let mailbox = Mailbox { from: member, to: self.membership.me() };
+        let clocks = self.mail.clients.values().filter_map(|client| client.clock_in(mailbox));
+        clocks.map(|clock| clock.count_minus(self.gossip.replica().clock())).max().unwrap_or(0)
+    }
+
+    /// The version of the protocol in the letters of `member`, if it isn't this node's.
+    pub fn other_version(self, member: NodeId) -> Option<u16> {
+        let mailbox = Mailbox { from: member, to: self.membership.me() };
+        self.mail.clients.values().find_map(|client| client.other_version(mailbox))
+    }
+
+    /// Whether letters are being read that may have further writes.
+    pub fn is_reading(self) -> bool {
+        self.mail.unread.is_unlisted || !self.mail.unread.senders.is_empty()
+    }
+
+    /// Whether a blob that this node lacks may be about to arrive.
+    pub fn may_bring_blobs(self) -> bool {
+        let is_settling = self.mail.inventory.version().is_none() || self.mail.is_woken;
+        let me = self.membership.me();
+        let is_busy = |client: &Client| {
+            client.problem().is_none() && (client.is_fetching() || is_settling && client.has_chunks_for(me))
+        };
+        self.obstacle().is_none()
+            && self.mail.carries_files(self.membership)
+            && (self.is_reading() || self.mail.clients.values().any(is_busy))
+    }
+}
