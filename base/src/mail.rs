@@ -8,7 +8,7 @@
 pub mod quota;
 pub mod seal;
 
-use crate::{Generation, NodeId, codec, hex};
+use crate::{Generation, NodeId, OverlayId, codec, hex};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
@@ -29,6 +29,12 @@ impl Mailbox {
     pub fn is_of(&self, member: NodeId) -> bool {
         self.from == member || self.to == member
     }
+}
+
+/// The name of an overlay's directory on a carrier. It doesn't show the id, from which a relay's key follows.
+pub fn dir_name(overlay: OverlayId) -> String {
+    let hash = blake3::derive_key("chinwag 2027 directory for mail", overlay.as_bytes());
+    format!("chinwag-{}", hex::encode(&hash[..8]))
 }
 
 /// Tells the notes and parcels of one sender apart. A later letter has a higher one.

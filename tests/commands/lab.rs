@@ -45,6 +45,7 @@ async fn the_tour_shows_each_algorithm_as_the_readme_says() {
         (4, "CRDTs", "All 3 members agree."),
         (6, "Kademlia", "2^"),
         (7, "matrix clock", "alpha's write to trip has reached all 3 members"),
+        (8, "mail", "write to trip by mail"),
     ] {
         let (title, body) = steps[step].split_once('\n').unwrap();
         // A sentence may continue in the next row.

@@ -122,6 +122,7 @@ mod network {
     mod floods;
     mod keys_first;
     mod lan;
+    mod mail;
     mod nat;
     mod relay;
     mod server_and_laptops;

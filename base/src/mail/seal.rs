@@ -14,8 +14,15 @@
 //! overlay and mailbox, the name to its place there, and the head's tag a body to its head. AES-SIV needs no nonce,
 //! so a restored backup can't repeat one. Equal letters under one name are equal bytes, which only chunks are.
 //!
-//! The sender can open its own letters, which it needs after a restart. So can a thief who gets the key of either
-//! member later: there is no forward secrecy.
+//! The version is checked only after the head has opened, so damage can't pose as another version. Therefore a later
+//! version must keep this envelope.
+//!
+//! A letter proves only that one of the two ends has sealed it. The sender can open its own letters, which it needs
+//! after a restart. A thief who gets the key of either member later can read and forge them in both directions: there
+//! is no forward secrecy.
+//!
+//! The identity key serves for signatures and for this exchange, as in age and libsodium. See Thormarker, "On using
+//! the same key pair for Ed25519 and an X25519 based KEM" (2021).
 
 use super::{LetterName, Mailbox, Sealed};
 use crate::{BlobHash, Keypair, OverlayId, PROTOCOL_VERSION};
@@ -37,7 +44,6 @@ pub struct MailboxKey {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum OpenError {
-    /// The letter says so in clear, which damage may cause too.
     #[error("it has version {0} of the protocol")]
     Version(u16),
     #[error("it is damaged or forged")]
@@ -87,15 +93,18 @@ impl MailboxKey {
 
     /// Opens the head of a letter, whose body may be missing.
     pub fn open_head(&self, name: LetterName, letter: &Sealed) -> Result<Vec<u8>, OpenError> {
-        let (head, _) = letter.parts()?;
-        decrypt(&self.letters, &[&PROTOCOL_VERSION.to_be_bytes(), name.to_string().as_bytes(), b"head"], head)
+        let Parts { version, head, .. } = letter.parts()?;
+        let plain = decrypt(&self.letters, &[&version, name.to_string().as_bytes(), b"head"], head)?;
+        match u16::from_be_bytes(version) {
+            PROTOCOL_VERSION => Ok(plain),
+            other => Err(OpenError::Version(other)),
+        }
     }
 
     /// Opens the head and the body.
     pub fn open(&self, name: LetterName, letter: &Sealed) -> Result<(Vec<u8>, Vec<u8>), OpenError> {
         let plain_head = self.open_head(name, letter)?;
-        let (head, body) = letter.parts()?;
-        let version = PROTOCOL_VERSION.to_be_bytes();
+        let Parts { version, head, body } = letter.parts()?;
         let name = name.to_string();
         // The head has opened, so it has a tag.
         let plain_body =
@@ -104,23 +113,27 @@ impl MailboxKey {
     }
 }
 
+/// The head and the body are still sealed.
+struct Parts<'a> {
+    version: [u8; 2],
+    head: &'a [u8],
+    body: &'a [u8],
+}
+
 impl Sealed {
     /// The beginning of the letter that [`MailboxKey::open_head`] needs.
     #[must_use]
     pub fn without_body(&self) -> Sealed {
-        let head_len = self.parts().map_or(0, |(head, _)| head.len());
+        let head_len = self.parts().map_or(0, |parts| parts.head.len());
         Sealed(self.0[..self.0.len().min(PREFIX_BYTES + head_len)].into())
     }
 
-    /// The sealed head and body.
-    fn parts(&self) -> Result<(&[u8], &[u8]), OpenError> {
+    fn parts(&self) -> Result<Parts<'_>, OpenError> {
         let (version, rest) = self.0.split_first_chunk().ok_or(OpenError::Damaged)?;
-        let version = u16::from_be_bytes(*version);
-        if version != PROTOCOL_VERSION {
-            return Err(OpenError::Version(version));
-        }
         let (head_len, rest) = rest.split_first_chunk().ok_or(OpenError::Damaged)?;
-        rest.split_at_checked(u32::from_be_bytes(*head_len) as usize).ok_or(OpenError::Damaged)
+        let (head, body) =
+            rest.split_at_checked(u32::from_be_bytes(*head_len) as usize).ok_or(OpenError::Damaged)?;
+        Ok(Parts { version: *version, head, body })
     }
 }
 

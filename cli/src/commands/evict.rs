@@ -137,7 +137,7 @@ impl EvictArgs {
         let has_side_effects = !evicted.relays.is_empty()
             || !evicted.renewed.is_empty()
             || !evicted.unknown.is_empty()
-            || evicted.unapplied_writes > 0
+            || !evicted.unread.is_empty()
             || admin_warning(evicted).is_some();
         if self.yes && has_side_effects {
             context.out.note(&describe_eviction(evicted, &context.out))?;
@@ -192,11 +192,9 @@ fn describe_eviction(plan: &Evicted, out: &Output) -> String {
             text += &format!("\n{name} {what}: {}", text::all_names(&names));
         }
     }
-    if plan.unapplied_writes > 0 {
-        let writes = text::count(plan.unapplied_writes, "write");
-        text += &format!(
-            "\n! {name}'s letters show {writes} that mail could not bring here, and that may be lost."
-        );
+    if !plan.unread.is_empty() {
+        let unread = printable(&plan.unread.join("; ")).into_owned();
+        text += &format!("\n! The letters of {name} are deleted too, and this machine has not got: {unread}");
     }
     if !plan.relays.is_empty() {
         let relays = text::all_names(&plan.relays);

@@ -69,6 +69,7 @@ impl MailArgs {
             context
                 .out
                 .note("Each other laptop needs this command too, with its own path to that folder.")?;
+            context.out.note("A member gets letters once its own first letter has arrived here.")?;
         }
         Ok(Exit::Yes)
     }

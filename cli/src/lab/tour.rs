@@ -1,4 +1,4 @@
-//! The script of `chinwag lab --tour`: seven steps that show each algorithm at work.
+//! The script of `chinwag lab --tour`: eight steps that show each algorithm at work.
 //!
 //! Nothing is staged. Each command runs as a process of its own, and each log line and each phi comes from a
 //! daemon. A step ends with one sentence, which is printed only after the daemons have shown what it says.
@@ -32,9 +32,10 @@ enum Step {
     Resolve,
     Lookup,
     Turns,
+    Mail,
 }
 
-const STEPS: [(Step, &str); 7] = [
+const STEPS: [(Step, &str); 8] = [
     (Step::Write, "A write spreads (gossip)"),
     (Step::Pause, "A member falls silent (SWIM, phi-accrual)"),
     (Step::Cut, "The network splits"),
@@ -42,11 +43,12 @@ const STEPS: [(Step, &str); 7] = [
     (Step::Resolve, "One write resolves the conflict"),
     (Step::Lookup, "A lookup finds a record (Kademlia)"),
     (Step::Turns, "Laptops are awake in turn (matrix clock)"),
+    (Step::Mail, "No two laptops are awake together (mail)"),
 ];
 
 /// Starts the daemons, and runs the steps. On a terminal, the daemons then keep running.
 pub(crate) async fn run(lab: &mut Lab, context: &mut Context, with_page: bool) -> Result<Exit, Abort> {
-    context.out.line("A tour of chinwag in seven steps, with three real daemons on this machine:")?;
+    context.out.line("A tour of chinwag in eight steps, with three real daemons on this machine:")?;
     let (mut controls, _) = lab.open(context, with_page).await?;
     if let Some(url) = controls.url() {
         context.out.line(&format!("To watch it in a browser on this machine:\n  {url}"))?;
@@ -100,6 +102,7 @@ impl Tour<'_> {
             Step::Resolve => self.resolve().await?,
             Step::Lookup => self.lookup().await?,
             Step::Turns => self.turns().await?,
+            Step::Mail => self.mail().await?,
         };
         Ok(self.session.print_sentence(&sentence)?)
     }
@@ -265,6 +268,37 @@ impl Tour<'_> {
         Ok(format!(
             "{beta} passed on the write, and also that {alpha} has it. So {gamma} knew that it had reached \
              everyone, before the two were up together again."
+        ))
+    }
+
+    async fn mail(&mut self) -> Result<String, Abort> {
+        let Tour { all, alpha, beta, gamma, .. } = *self;
+        self.session.create_dir("Dropbox")?;
+        for member in [gamma, beta, alpha] {
+            self.session.run_quietly(&format!("-n {member} mail folder Dropbox")).await?;
+        }
+        for member in [beta, gamma] {
+            self.session.run(&format!("-n {member} down")).await?;
+        }
+        self.session.skip_log().await;
+        self.session.run_quietly(&format!("-n {alpha} set trip Oslo --wait sent")).await?;
+        self.session.wait_for_log(|log| log.check_event(alpha, EventKind::MailLeft)).await?;
+        self.session.print_log_of_writes()?;
+
+        self.session.run(&format!("-n {alpha} down")).await?;
+        self.session.run(&format!("-n {gamma} up")).await?;
+        self.session.wait_for_log(|log| log.check_event(gamma, EventKind::WriteReceived)).await?;
+        self.session.print_log_of_writes()?;
+        self.session.run_and_expect(&format!("-n {gamma} get trip"), &["Oslo"]).await?;
+
+        for member in [alpha, beta] {
+            self.session.run(&format!("-n {member} up")).await?;
+        }
+        self.wait_until_logged_in_sync(all).await?;
+        self.session.skip_log().await;
+        Ok(format!(
+            "{alpha} left the write in a sealed letter, and {gamma} read it later. A relay, or a folder that \
+             Dropbox syncs, carries such letters, and cannot read them."
         ))
     }
 

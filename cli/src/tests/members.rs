@@ -231,7 +231,7 @@ async fn evict_names_all_invitees_and_all_members_that_are_offline_or_have_not_c
     let invited =
         names("invited").into_iter().map(|name| chinwag_api::Renewed { name, id: id(), evicted: false });
     let evicted = chinwag_api::Evicted {
-        unapplied_writes: 0,
+        unread: Vec::new(),
         name: "gamma".into(),
         id: id(),
         was_admin: true,

@@ -4,7 +4,8 @@ use super::Config;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::OverlayId;
 use chinwag_base::key::printable;
-use chinwag_store::mail::{dir_name, prepare_folder};
+use chinwag_base::mail::dir_name;
+use chinwag_store::mail::prepare_folder;
 use std::path::{Path, PathBuf};
 
 /// The settings `mail_folder` and `mail_max`.

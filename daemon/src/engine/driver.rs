@@ -518,6 +518,9 @@ impl Driver {
                 let _ = client.send(self.watch.latest(limit, self.node.gossip(), self.roster.names()));
             }
             Command::MailFolder(folder) => {
+                if !self.mail.is_at(folder.as_ref()) {
+                    self.handle(now, chinwag_node::mail::Input::Folder(false));
+                }
                 let input = self.mail.set_folder(folder);
                 self.handle(now, input);
             }

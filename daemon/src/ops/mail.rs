@@ -10,7 +10,7 @@ use chinwag_base::limits::MAIL_MEMBERS_MAX;
 use chinwag_base::{BlobHash, FileName, NodeId, PROTOCOL_VERSION};
 use chinwag_crdt::Dot;
 use chinwag_node::Node;
-use chinwag_node::mail::{self as rules, Obstacle, Whereabouts};
+use chinwag_node::mail::{self as rules, Obstacle, Unread, Whereabouts};
 use chinwag_os::clock;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,6 +20,8 @@ const NAMED_FILES_MAX: usize = 5;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The longest wait of a command for the letters that are being read.
 const READ_WAIT: Duration = Duration::from_secs(10);
+/// A download waits this long for the next blob from a letter, as for one from a peer.
+const BLOB_WAIT: Duration = Duration::from_mins(1);
 
 /// The node, with the names of its members and of its folder.
 struct Describer<'a> {
@@ -51,17 +53,25 @@ pub(crate) async fn carries_files(engine: &Engine) -> Result<bool, Failure> {
     Ok(engine.query(|node, _, _| node.mail().obstacle().is_none() && node.mail().carries_files()).await?)
 }
 
-/// Waits while the mail may bring a missing blob. Returns whether it is stored now.
-pub(crate) async fn await_blob(engine: &Engine, hash: BlobHash) -> Result<bool, Failure> {
+/// Waits while the mail may bring a missing blob, unless none arrives for `timeout`. Returns whether it is stored now.
+pub(crate) async fn await_blob(
+    engine: &Engine,
+    hash: BlobHash,
+    timeout: Option<Duration>,
+) -> Result<bool, Failure> {
     let look = move |node: &Node, _: &Names, _| {
-        let is_stored = node.mail().obstacle().is_none() && node.dht().store().has_blob(hash);
-        (is_stored || !node.mail().may_bring_blobs()).then_some(is_stored)
+        let store = node.dht().store();
+        let is_stored = node.mail().obstacle().is_none() && store.has_blob(hash);
+        (is_stored, node.mail().may_bring_blobs().then(|| store.usage().blobs))
     };
+    let mut last_change = (Instant::now(), 0);
     loop {
         match engine.query(look).await? {
-            Some(is_stored) => return Ok(is_stored),
-            None => sleep(POLL_INTERVAL).await,
+            (false, Some(blobs)) if blobs != last_change.1 => last_change = (Instant::now(), blobs),
+            (false, Some(_)) if last_change.0.elapsed() < timeout.unwrap_or(BLOB_WAIT) => {}
+            (is_stored, _) => return Ok(is_stored),
         }
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -84,40 +94,62 @@ pub(crate) async fn await_sent(
     describe(state, &engine, deliveries).await
 }
 
-/// Waits until the file `name` is on its way to no member, or until `timeout`. Returns where it is then.
+/// Waits until the file `name` is on its way to no member, or until `timeout`. Returns where it is then. All members
+/// but the `unconfirmed` ones have stored it.
 pub(crate) async fn await_file(
     state: &State,
     name: &FileName,
+    unconfirmed: impl Fn(&str) -> bool,
     timeout: Option<Duration>,
 ) -> Result<Vec<Delivery>, Failure> {
     let deadline = timeout.map(|timeout| Instant::now() + timeout);
     let of_name = await_sent(state, Vec::new(), timeout).await?;
     let engine = state.overlay_engine().await?;
+    let mut results = Vec::new();
+    for (id, mut delivery) in of_name {
+        // Chunks are of no use without the name.
+        if delivery.place.is_sent() && unconfirmed(&delivery.member) {
+            let of_chunks = await_chunks(state, &engine, id, name, deadline).await?;
+            if of_chunks != Place::OnDisk {
+                delivery.place = of_chunks;
+            }
+        }
+        results.push(delivery);
+    }
+    Ok(results)
+}
+
+async fn await_chunks(
+    state: &State,
+    engine: &Engine,
+    member: NodeId,
+    name: &FileName,
+    deadline: Option<Instant>,
+) -> Result<Place, Failure> {
     loop {
         let name = name.clone();
-        let mut deliveries = describe(state, &engine, move |describer| describer.file(&name)).await?;
-        // Chunks are of no use without the name.
-        for (_, unsent) in of_name.iter().filter(|(_, it)| !it.place.is_sent()) {
-            deliveries.retain(|it| it.member != unsent.member);
-            deliveries.push(unsent.clone());
-        }
-        let is_sending =
-            |it: &Delivery| it.place == Place::Sending && of_name.iter().all(|(_, name)| name != it);
-        if !deliveries.iter().any(is_sending) || deadline.is_some_and(|at| at <= Instant::now()) {
-            return Ok(deliveries);
+        let look =
+            move |it: &Describer<'_>| it.delivery(member, it.node.mail().file(member, &name), &[]).place;
+        let place = describe(state, engine, look).await?;
+        if place != Place::Sending || deadline.is_some_and(|at| at <= Instant::now()) {
+            return Ok(place);
         }
         sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Waits for the letters that are being read. Returns the number of writes that the letters of `member` show, and
-/// that this member still lacks.
-pub(crate) async fn read_letters_of(engine: &Engine, member: NodeId) -> Result<u64, Failure> {
+/// Waits for the letters that are being read. Names what the letters of `member` may still have then.
+pub(crate) async fn read_letters_of(
+    state: &State,
+    engine: &Engine,
+    member: NodeId,
+) -> Result<Vec<String>, Failure> {
     let deadline = Instant::now() + READ_WAIT;
-    while engine.query(|node, _, _| node.mail().is_reading()).await? && Instant::now() < deadline {
+    let is_busy = |node: &Node, _: &Names, _| node.mail().is_reading() || node.mail().may_bring_blobs();
+    while engine.query(is_busy).await? && Instant::now() < deadline {
         sleep(POLL_INTERVAL).await;
     }
-    Ok(engine.query(move |node, _, _| node.mail().unapplied_writes(member)).await?)
+    describe(state, engine, move |describer| describer.unread(member)).await
 }
 
 /// Says what the mail does with a new file of this size, unless it simply takes it.
@@ -185,7 +217,8 @@ impl Describer<'_> {
         mail.may_close_lid = mail.carriers.iter().any(|carrier| !carrier.is_folder)
             && !mail.writes.is_empty()
             && mail.writes.iter().chain(&mail.files).all(is_safe);
-        mail.messages = progress(&mail);
+        mail.messages = progress(&mail, view.carries_files());
+        mail.messages.extend((!view.carries_files()).then(|| too_many_for_files(self.node)));
 
         for Carrier { name, problem, .. } in &mail.carriers {
             let message = problem.as_ref().map(|problem| format!("{name} {problem}"));
@@ -204,9 +237,16 @@ impl Describer<'_> {
         ids
     }
 
-    fn file(&self, name: &FileName) -> Vec<Delivery> {
-        let delivery = |member| self.delivery(member, self.node.mail().file(member, name), &[]);
-        self.others().into_iter().map(delivery).collect()
+    fn unread(&self, member: NodeId) -> Vec<String> {
+        let Unread { writes, files, carriers } = self.node.mail().unread(member);
+        let mut parts = Vec::from_iter((writes > 0).then(|| english::count(writes, "write")));
+        let names = Vec::from_iter(files.iter().map(ToString::to_string));
+        parts.extend(
+            (!names.is_empty())
+                .then(|| format!("chunks of {}", english::list_first(&names, NAMED_FILES_MAX))),
+        );
+        parts.extend(carriers.into_iter().map(|carrier| format!("any letters at {}", self.name_of(carrier))));
+        parts
     }
 
     /// Why the letters of `member` don't bring all its writes.
@@ -248,6 +288,8 @@ impl Describer<'_> {
     fn reason(&self, obstacle: Obstacle) -> String {
         match obstacle {
             Obstacle::MustMeet => "mail can't bring some older writes: be online together once".to_owned(),
+            Obstacle::Unconfirmed => "no letter from there confirms some older writes yet".to_owned(),
+            Obstacle::NoRoomForChunks => "the relay or folder has no room for chunks".to_owned(),
             Obstacle::MailboxFull => "the letters that wait must be read first".to_owned(),
             Obstacle::Instalments => "the instalment that waits must be read first".to_owned(),
             Obstacle::ChunksMissing => "this machine lacks some chunks".to_owned(),
@@ -271,7 +313,7 @@ impl Describer<'_> {
 }
 
 /// The sentences about the writes and files that aren't on each member's disk yet.
-fn progress(mail: &Mail) -> Vec<String> {
+fn progress(mail: &Mail, carries_files: bool) -> Vec<String> {
     let is_open = |it: &&Delivery| it.place != Place::OnDisk;
     let writes = Vec::from_iter(mail.writes.iter().filter(is_open));
     let files = Vec::from_iter(mail.files.iter().filter(is_open));
@@ -290,6 +332,9 @@ fn progress(mail: &Mail) -> Vec<String> {
     }
 
     let mut messages = Vec::from_iter(mail::describe(writes).iter().map(|place| format!("keys: {place}")));
+    if !carries_files {
+        return messages;
+    }
     let names = BTreeSet::from_iter(files.iter().flat_map(|it| it.files.iter().cloned()));
     let names = Vec::from_iter(names.into_iter().take(NAMED_FILES_MAX));
     let subject = if names.is_empty() { "files".to_owned() } else { format!("files ({})", names.join(", ")) };

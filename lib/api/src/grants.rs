@@ -104,9 +104,9 @@ pub struct Evicted {
     /// The relays that the node has added. They stay in use until a member removes them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub relays: Vec<String>,
-    /// The number of writes that the node's letters show, and that this daemon could not apply. They may be lost.
-    #[serde(default)]
-    pub unapplied_writes: u64,
+    /// What the node's letters may have, and this daemon could not read, as in `3 writes`. The eviction deletes them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unread: Vec<String>,
     /// Number of connected members that have stored the eviction.
     pub informed: usize,
     /// Number of connected members.

@@ -53,7 +53,7 @@ pub(crate) use context::{Cores, number_of};
 pub use lacks::Lacks;
 pub use letter::{Body, Head, Job, Letter, Note, Outcome, Work};
 pub use needs::Needs;
-pub use status::{CarrierStatus, MailView, Obstacle, Problem, Whereabouts};
+pub use status::{CarrierStatus, MailView, Obstacle, Problem, Unread, Whereabouts};
 
 use crate::files::ManifestDecoder;
 use crate::io::{Output, Reply};
@@ -80,7 +80,8 @@ pub enum Carrier {
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum Input {
-    /// Whether the driver has a folder for mail. Repeat this when it gets another one.
+    /// Whether the driver has a folder for mail. Before it takes another one, it passes `false`, and carries out the
+    /// resulting requests in the old one.
     Folder(bool),
     /// The answer to [`Output::MailFolder`].
     FolderAnswer { number: u64, answer: Answer },
@@ -219,7 +220,9 @@ impl Mail {
         let cx = &mut Context::new(now, cores, &mut self.shared);
         match input {
             Input::Folder(true) => drop(self.clients.insert(Carrier::Folder, Client::new(Carrier::Folder))),
-            Input::Folder(false) => drop(self.clients.remove(&Carrier::Folder)),
+            Input::Folder(false) => {
+                self.clients.remove(&Carrier::Folder).into_iter().for_each(|it| it.retire(cx))
+            }
             Input::FolderAnswer { number, answer } => {
                 self.clients.entry(Carrier::Folder).and_modify(|client| client.on_answer(cx, number, answer));
             }
@@ -253,8 +256,12 @@ impl Mail {
     }
 
     /// Sets the relay servers that keep mail.
-    pub(crate) fn set_relays(&mut self, relays: &[NodeId]) {
-        self.clients.retain(|carrier, _| !matches!(carrier, Carrier::Relay(id) if !relays.contains(id)));
+    pub(crate) fn set_relays(&mut self, now: Moment, cores: Cores<'_>, relays: &[NodeId]) {
+        let cx = &mut Context::new(now, cores, &mut self.shared);
+        let is_retired = |carrier: &Carrier| matches!(carrier, Carrier::Relay(id) if !relays.contains(id));
+        self.clients
+            .extract_if(.., |carrier, _| is_retired(carrier))
+            .for_each(|(_, client)| client.retire(cx));
         for carrier in relays.iter().copied().map(Carrier::Relay) {
             self.clients.entry(carrier).or_insert_with(|| Client::new(carrier));
         }

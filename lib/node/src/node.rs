@@ -59,9 +59,9 @@ pub struct Node {
     verifier: Verifier,
     /// The peers that connected before [`Node::recover`]; `None` afterwards.
     /// Until then `gossip` is empty, and must not exchange state with any peer.
-    /// Each has its latest `Compare` message, which is replayed. Its other gossip messages are dropped,
-    /// because anti-entropy later fetches what they contained.
-    peers_before_recovery: Option<BTreeMap<NodeId, Option<Message>>>,
+    /// Each has its latest `Compare` and `Want`, which are replayed, because it waits for their answers. Its
+    /// other gossip messages are dropped, because anti-entropy later fetches what they contained.
+    peers_before_recovery: Option<BTreeMap<NodeId, Vec<Message>>>,
 }
 
 /// Time after which a member that keeps a client waiting is probed, or dialled if it is absent.
@@ -178,12 +178,12 @@ impl Node {
         self.feed.pass_changes(now, &mut self.membership, &mut self.gossip, &mut self.dht);
         self.update_relays(now);
         self.gossip.handle(now, chinwag_gossip::Input::Wall(wall));
-        for (peer, compare) in waiting {
+        for (peer, requests) in waiting {
             if !self.admitted.contains(&peer) {
                 continue;
             }
             self.gossip.handle(now, chinwag_gossip::Input::PeerUp { peer });
-            if let Some(message) = compare {
+            for message in requests {
                 self.gossip.handle(now, chinwag_gossip::Input::Message { from: peer, message });
             }
         }

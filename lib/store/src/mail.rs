@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! Dropbox/                  the user's path
-//!   chinwag-OVERLAY/        all that chinwag writes and deletes there
+//!   chinwag-HASH/           all that chinwag writes and deletes there
 //!     FROM-TO/              a mailbox
 //!       note-1a2f-7
 //!       .~partial           a letter that is being written; Dropbox skips such a name
@@ -21,7 +21,7 @@ use chinwag_base::limits::{
     MAILBOX_CHUNKS_MAX, MAILBOX_KEY_LETTERS_MAX, RELAY_MAIL_BYTES_DEFAULT,
 };
 use chinwag_base::mail::quota::Quota;
-use chinwag_base::mail::{Answer, LetterName, Listing, Mailbox, Part, Refusal, Request, Sealed};
+use chinwag_base::mail::{Answer, LetterName, Listing, Mailbox, Part, Refusal, Request, Sealed, dir_name};
 use chinwag_base::{NodeId, OverlayId};
 use chinwag_os::fs::{Location, OpenDir, disk_space, sync_user_file};
 use std::io::{self, ErrorKind, Read as _, Write as _};
@@ -54,11 +54,6 @@ struct StoredLetter {
     name: LetterName,
     bytes: u64,
     modified: SystemTime,
-}
-
-/// The name of an overlay's directory.
-pub fn dir_name(overlay: OverlayId) -> String {
-    format!("chinwag-{overlay}")
 }
 
 /// Creates the overlay's directory in the user's `folder`, which must exist. Returns false if it was there already.

@@ -200,7 +200,10 @@ async fn check_that_the_relay_keeps_nothing(writes: usize, file_bytes: usize) {
     assert_eq!(found_in_memory(relay.pid(), &[&secrets[..], &[RELAY]].concat()), [RELAY]);
     let log = relay.log();
     assert!(log.contains("relay.peer_connected") && !secrets.iter().any(|it| log.contains(it)), "{log}");
-    assert_eq!(fs::read_dir(&relay.data).unwrap().count(), 0, "its home and working directory");
+    for path in super::mail::files_in(&relay.data) {
+        let content = String::from_utf8_lossy_owned(fs::read(&path).unwrap());
+        assert!(!secrets.iter().any(|it| content.contains(it)), "{path:?}");
+    }
 
     relay.resume();
     relay.shut_down().await;

@@ -29,6 +29,7 @@ fn main() {
     write_codec_seeds();
     write_crdt_seeds();
     write_record_seeds();
+    write_letter_seeds();
     write_text_seeds();
     write_json_seeds();
     #[cfg(feature = "daemon")]
@@ -43,6 +44,29 @@ fn write(target: &str, name: &str, bytes: &[u8]) {
     let folder = seeds_dir().join(target);
     std::fs::create_dir_all(&folder).expect("a folder for the seeds");
     std::fs::write(folder.join(name), bytes).expect("a seed is written");
+}
+
+fn write_letter_seeds() {
+    use chinwag_node::mail::{Body, Head, Needs, Note};
+    let record = std::sync::Arc::new(samples::record(samples::PEERS[0], 1, 0, AnnouncedState::Alive));
+    let note = Note {
+        at: samples::NOW,
+        others: vec![record.clone()],
+        record,
+        access: Vec::new(),
+        clock: samples::clock(),
+        refused: vec!["parcel-1-1".parse().expect("the name of a letter")],
+        must_meet: false,
+        lacks: Some(Default::default()),
+    };
+    write_seed_with_selector("letter", "note", 0, &codec::encode(&note));
+
+    let needs = Needs { folded: [(samples::id(2), chinwag_base::Generation::new(1))].into(), ..Needs::default() };
+    let head = codec::encode(&Head { at: samples::NOW, needs, brings: Default::default() });
+    let body = codec::encode(&Body { access: Vec::new(), bundles: Vec::new() });
+    let head_len = u8::try_from(head.len()).expect("a short head");
+    write_seed_with_selector("letter", "parcel", head_len, &[head, body].concat());
+    write("letter", "name", b"note-1a2f-7");
 }
 
 /// A seed for a target whose first byte selects the type.

@@ -469,6 +469,7 @@ impl World {
             }
             Output::DialDiscovered { .. } | Output::Redial { .. } | Output::DialThrough { .. } => None,
             Output::DialRelay { .. } | Output::StoreRelays(_) => None,
+            Output::MailJob { .. } | Output::MailFolder { .. } => unreachable!("the node reaches no carrier"),
             Output::Close { peer } => {
                 let closed = self.links.remove(&peer);
                 closed.then_some(Input::Disconnected { peer, reason: DisconnectCause::Local })

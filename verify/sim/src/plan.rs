@@ -369,6 +369,10 @@ pub enum Action {
     Carrier {
         mode: CarrierMode,
     },
+    /// The host's process stops using its folder for mail.
+    UnsetFolder {
+        host: Host,
+    },
     /// A client waits until the host's writes are left for the absent members.
     AwaitSent {
         host: Host,
@@ -597,6 +601,7 @@ impl Action {
             | Action::File { host, .. }
             | Action::Import { host }
             | Action::AwaitSent { host }
+            | Action::UnsetFolder { host }
             | Action::Kill { host }
             | Action::PowerCut { host }
             | Action::DeleteRecord { host, .. }

@@ -96,7 +96,7 @@ fn no_changed_shortened_or_spliced_letter_opens() {
     for at in 0..letter.0.len() {
         let mut changed = letter.0.to_vec();
         changed[at] ^= 1;
-        assert_matches!(key.open(name, &Sealed(changed.into())), Err(_), "{at}");
+        assert_matches!(key.open(name, &Sealed(changed.into())), Err(OpenError::Damaged), "{at}");
         let shortened = Sealed(letter.0[..at].into());
         assert_matches!(key.open(name, &shortened), Err(_), "{at}");
         assert!(shortened.without_body().0.len() <= at);
@@ -117,8 +117,22 @@ fn there_is_no_key_for_a_point_of_small_order_or_for_no_point() {
     neutral[0] = 1;
     let mut no_point = [0; 32];
     no_point[0] = 2;
-    for other in [neutral, [0; 32], no_point] {
+    let of_order_two =
+        crate::hex::parse("ecffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff7f").unwrap();
+    let of_order_eight =
+        crate::hex::parse("26e8958fc2b227b045c3f489f2ef98f0d5dfac05d3c63339b13802886d53fc05").unwrap();
+    let neutral_plus_p =
+        crate::hex::parse("eeffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff7f").unwrap();
+    for other in [neutral, of_order_two, [0; 32], of_order_eight, neutral_plus_p, no_point] {
         let mailbox = Mailbox { from: NodeId::from_bytes(other), to: member(1).id() };
         assert_eq!(MailboxKey::new(&member(1), OVERLAY, mailbox), None);
     }
+}
+
+#[test]
+fn the_negated_point_has_the_same_shared_secret_and_still_another_key() {
+    let mut negated = *member(2).id().as_bytes();
+    negated[31] ^= 0x80;
+    let mailbox = Mailbox { from: member(1).id(), to: NodeId::from_bytes(negated) };
+    assert_ne!(MailboxKey::new(&member(1), OVERLAY, mailbox).unwrap(), key(1, 1, 2));
 }

@@ -89,14 +89,31 @@ impl<'a> Session<'a> {
 
     /// Like [`Self::run`], and also fails unless the output has each of the `expected` texts.
     pub(super) async fn run_and_expect(&mut self, arguments: &str, expected: &[&str]) -> Result<(), Abort> {
+        self.execute(arguments, expected, true).await
+    }
+
+    /// Like [`Self::run`], but prints the output only after a failure, because it has the lab's temporary path.
+    pub(super) async fn run_quietly(&mut self, arguments: &str) -> Result<(), Abort> {
+        self.execute(arguments, &[], false).await
+    }
+
+    /// Creates a directory where the commands run.
+    pub(super) fn create_dir(&self, name: &str) -> io::Result<()> {
+        std::fs::create_dir_all(self.lab.lab_dir.dir().join(name))
+    }
+
+    async fn execute(&mut self, arguments: &str, expected: &[&str], shows_output: bool) -> Result<(), Abort> {
         let line = format!("chinwag {arguments}");
         self.print_command(&line).await?;
         let failed = |why: String| check_failure(format!("`{line}` failed"), why);
         let mut command = command(self.runtime(), arguments).map_err(|error| failed(error.to_string()))?;
+        command.current_dir(self.lab.lab_dir.dir());
         let output = self.serve_until(command.output()).await.map_err(|error| failed(error.to_string()))?;
         let stdout = String::from_utf8_lossy(&output.stdout);
-        for line in stdout.lines().chain(String::from_utf8_lossy(&output.stderr).lines()) {
-            self.out.line(&wrap(line, self.columns()))?;
+        if shows_output || !output.status.success() {
+            for line in stdout.lines().chain(String::from_utf8_lossy(&output.stderr).lines()) {
+                self.out.line(&wrap(line, self.columns()))?;
+            }
         }
         if !output.status.success() {
             return Err(failed(output.status.to_string()).into());

@@ -24,6 +24,10 @@ impl MailWork {
         MailWork { overlay, folder: None, sender, results }
     }
 
+    pub(super) fn is_at(&self, folder: Option<&MailFolder>) -> bool {
+        self.folder.as_ref().map(|(known, _)| &known.path) == folder.map(|it| &it.path)
+    }
+
     /// Returns the input that makes the node read this folder anew.
     pub(super) fn set_folder(&mut self, folder: Option<MailFolder>) -> Input {
         if self.folder.as_ref().map(|(known, _)| known) != folder.as_ref() {

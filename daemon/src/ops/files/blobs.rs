@@ -259,7 +259,12 @@ impl FileSource {
     pub(super) async fn blob(&self, state: &State, hash: BlobHash) -> Result<Blob, Failure> {
         let mut fetched = fetch(state, hash, self.timeout_ms).await?;
         if let FetchResult::Missing { .. } = fetched
-            && crate::ops::mail::await_blob(&*state.read_engine().await?, hash).await?
+            && crate::ops::mail::await_blob(
+                &*state.read_engine().await?,
+                hash,
+                self.timeout_ms.map(Duration::from_millis),
+            )
+            .await?
         {
             fetched = fetch(state, hash, self.timeout_ms).await?;
         }

@@ -59,7 +59,7 @@ pub(crate) struct Put {
     fewest_copies: usize,
     /// Whether each chunk so far has met the client's wait.
     is_wait_met: bool,
-    /// Whether the client waits for the mail instead of for copies.
+    /// Whether the client waits for the online members, and then for the mail.
     awaits_mail: bool,
     full_members: BTreeSet<String>,
     silent_members: BTreeSet<String>,
@@ -72,7 +72,10 @@ impl Put {
     pub(crate) async fn begin(state: &Arc<State>, name: &str, query: FilePutQuery) -> Result<Self, Failure> {
         let engine = state.overlay_engine().await?;
         let awaits_mail = query.wait == Some(chinwag_api::Wait::Sent) && mail::carries_files(&engine).await?;
-        let query = FilePutQuery { wait: query.wait.filter(|_| !awaits_mail), ..query };
+        let query = FilePutQuery {
+            wait: if awaits_mail { Some(chinwag_api::Wait::Online) } else { query.wait },
+            ..query
+        };
         let name = parse_name(name)?;
         if name.as_str().parse::<BlobHash>().is_ok() {
             return Err(Failure::new(Kind::BadRequest, format!("invalid file name: {name}"))
@@ -254,8 +257,6 @@ impl Put {
         let expires = self.query.ttl_ms.map(|ms| clock::wall().plus_ms(ms).unix_ms());
         let (written, copies) = self.write_name(ops, &owners).await?;
 
-        let sent = if self.awaits_mail { self.await_mail().await? } else { Vec::new() };
-
         let full_count = owners.full_count();
         let offline = owners.into_offline();
         let mail_note = match offline.is_empty() {
@@ -265,6 +266,7 @@ impl Put {
         let lacking =
             summarize_members(&self.state, written.lacking).await.into_iter().map(|member| member.name);
         self.silent_members.extend(lacking);
+        let sent = if self.awaits_mail { self.await_mail(&offline).await? } else { Vec::new() };
         let mut no_room = room::reasons(&engine, &self.full_members).await.map_err(Failure::after_write)?;
         no_room.0.retain(|name, _| self.full_members.contains(name));
         Ok(FileStored {
@@ -290,9 +292,13 @@ impl Put {
         })
     }
 
-    async fn await_mail(&self) -> Result<Vec<Delivery>, Failure> {
+    async fn await_mail(&self, offline: &[String]) -> Result<Vec<Delivery>, Failure> {
+        let lacking = Vec::from_iter(offline.iter().chain(&self.silent_members).chain(&self.full_members));
+        let unconfirmed = |member: &str| !self.is_wait_met || lacking.iter().any(|name| *name == member);
         let timeout = self.query.timeout_ms.map(Duration::from_millis);
-        let sent = mail::await_file(&self.state, &self.name, timeout).await.map_err(Failure::after_write)?;
+        let sent = mail::await_file(&self.state, &self.name, unconfirmed, timeout)
+            .await
+            .map_err(Failure::after_write)?;
         let unsent = chinwag_api::mail::describe(sent.iter().filter(|it| !it.place.is_sent()));
         if unsent.is_empty() {
             return Ok(sent);
@@ -352,7 +358,7 @@ impl Put {
             Some(needed) => written.holders >= needed,
             None => written.met,
         };
-        if self.query.wait.is_some() && !(self.is_wait_met && has_name_met_wait) {
+        if self.query.wait.is_some() && !self.awaits_mail && !(self.is_wait_met && has_name_met_wait) {
             let message =
                 format!("{} is saved, but on {copies} of {} members", self.name, owners.full_count());
             return Err(Failure::new(Kind::WaitNotMet, message)

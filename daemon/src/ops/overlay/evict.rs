@@ -42,7 +42,7 @@ pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicte
     }
 
     // The eviction deletes the member's letters, which may be a lost laptop's only copies.
-    let unapplied_writes = crate::ops::mail::read_letters_of(&engine, id).await?;
+    let unread = crate::ops::mail::read_letters_of(state, &engine, id).await?;
 
     let members = announced_grants(&engine).await?;
     let is_renewed = |id: &NodeId| renew.as_ref().is_none_or(|ids| ids.contains(id));
@@ -107,7 +107,7 @@ pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicte
         offline,
         unconfirmed,
         relays,
-        unapplied_writes,
+        unread,
         informed,
         connected,
         after_ms,

@@ -8,7 +8,7 @@ use super::letters::{Content, Letters, Word};
 use super::outbox::{Outbox, Pair};
 use super::pace::Retry;
 use super::requests::{Requests, Task};
-use super::status::Problem;
+use super::status::{Obstacle, Problem};
 use super::{Carrier, Event, Situation};
 use chinwag_base::mail::seal::OpenError;
 use chinwag_base::mail::{LetterName, Mailbox, Refusal};
@@ -16,11 +16,13 @@ use chinwag_base::{Core, Moment, NodeId};
 use chinwag_crdt::Clock;
 use chinwag_gossip::UnreadMail;
 use chinwag_membership::{Input as Membership, RelayState};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A folder announces no change.
 const FOLDER_LIST_INTERVAL: Duration = Duration::from_secs(5);
+/// A relay server doesn't announce the letters that expire, or that its disk loses.
+const RELAY_LIST_INTERVAL: Duration = Duration::from_hours(1);
 /// The shortest time between two listings, while a relay server announces one letter after the other.
 const LIST_PAUSE: Duration = Duration::from_millis(200);
 
@@ -28,6 +30,8 @@ const LIST_PAUSE: Duration = Duration::from_millis(200);
 pub(super) struct Client {
     carrier: Carrier,
     state: RelayState,
+    /// Whether no dial has ended since the last pause of this process.
+    has_resumed: bool,
     requests: Requests,
     retry: Retry,
     listing: Listing,
@@ -44,6 +48,8 @@ pub(super) struct Client {
     outboxes: BTreeMap<NodeId, Outbox>,
     /// The problem in the last event.
     reported: Option<Problem>,
+    /// The listed letters that an event has named as refused.
+    named: BTreeSet<(Mailbox, LetterName)>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,6 +65,7 @@ impl Client {
         Client {
             carrier,
             state: RelayState::Connecting,
+            has_resumed: false,
             requests: Requests::new(carrier),
             retry: Retry::default(),
             listing: Listing::Outdated,
@@ -71,10 +78,11 @@ impl Client {
             inbox: Inbox::default(),
             outboxes: BTreeMap::new(),
             reported: None,
+            named: BTreeSet::new(),
         }
     }
 
-    /// Gives up the open requests, and begins with a listing. Letters never change, so those that were read stay.
+    /// Gives up the open requests, and begins with a listing. Letters never change, so most that were read stay.
     pub(super) fn restart(&mut self) {
         self.requests.clear();
         self.inbox.on_requests_cleared();
@@ -84,13 +92,22 @@ impl Client {
         }
         self.retry = Retry::default();
         self.repeat_failures();
-        for letters in self.mailboxes.values_mut() {
-            letters.reread(|_, content| matches!(content, Content::Refused(_)));
+        for (mailbox, letters) in &mut self.mailboxes {
+            // The recipient can't ask for a note that the carrier has damaged, unless its own note arrives.
+            let is_own = self.outboxes.contains_key(&mailbox.to);
+            letters.reread(|_, content| match content {
+                Content::Refused(_) => true,
+                Content::Note(_) => is_own,
+                _ => false,
+            });
         }
     }
 
     pub(super) fn on_resumed(&mut self) {
         self.requests.on_resumed();
+        // The laptop may be on another network now, or have its stick back.
+        self.listing = Listing::Outdated;
+        self.has_resumed = true;
         self.restart();
     }
 
@@ -126,11 +143,22 @@ impl Client {
         self.outboxes.values_mut().for_each(Outbox::review_soon);
     }
 
+    /// Deletes this node's notes, because it no longer reads this carrier. The other members would go on posting.
+    pub(super) fn retire(mut self, cx: &mut Context<'_>) {
+        let me = cx.me();
+        for (mailbox, letters) in self.mailboxes.iter().filter(|(mailbox, _)| mailbox.from == me) {
+            let notes = letters.names().filter(|name| matches!(name, LetterName::Note(_)));
+            self.requests.delete(cx, *mailbox, notes.collect());
+        }
+    }
+
     /// A client has begun to wait.
     pub(super) fn hurry(&mut self, now: Moment) {
         self.retry.hurry(now);
-        if let Listing::Refused(_) = self.listing {
-            self.list_at = Some(now);
+        let lacks_note = self.outboxes.values().any(|outbox| outbox.obstacle() == Some(Obstacle::NoNote));
+        if matches!(self.listing, Listing::Refused(_)) || lacks_note && self.carrier == Carrier::Folder {
+            self.listing = Listing::Outdated;
+            self.repeat_failures();
         }
         self.review_soon();
     }
@@ -148,7 +176,11 @@ impl Client {
             Carrier::Folder => RelayState::Connected,
             Carrier::Relay(id) => {
                 let status = cx.membership.relays().find(|relay| relay.id == id);
-                status.map_or(RelayState::Unreachable, |relay| relay.state)
+                self.has_resumed &= status.as_ref().is_some_and(|relay| relay.is_dialling);
+                match status.map_or(RelayState::Unreachable, |relay| relay.state) {
+                    RelayState::Unreachable if self.has_resumed => RelayState::Connecting,
+                    state => state,
+                }
             }
         };
         if let Some((mailbox, name)) = self.inbox.continue_parcel(cx) {
@@ -163,6 +195,9 @@ impl Client {
             self.repeat_failures();
         }
         let is_listing = self.is_listing();
+        if cx.now.since(self.listed_at) >= RELAY_LIST_INTERVAL {
+            self.list_at.get_or_insert(cx.now);
+        }
         if self.list_at.take_if(|at| !is_listing && cx.has_reached(*at) && self.requests.has_room()).is_some()
         {
             self.listed_at = cx.now;
@@ -218,14 +253,16 @@ impl Client {
             .mailboxes
             .iter()
             .filter_map(|(mailbox, letters)| Some((*mailbox, letters, letters.note()?.1)));
-        for (Mailbox { from, .. }, _, note) in notes.clone() {
-            if cx.accepts(note) {
+        // The recipient has the key too, and so could have forged a note of this node.
+        let counts = |cx: &Context<'_>, to: NodeId, note| cx.accepts(note) && cx.membership.is_member(&to);
+        for (Mailbox { from, to }, _, note) in notes.clone() {
+            if counts(cx, to, note) {
                 cx.membership
                     .handle(cx.now, Membership::MailedChanges { from, changes: note.access.clone() });
             }
         }
-        for (Mailbox { from, .. }, letters, note) in notes {
-            if !cx.accepts(note) {
+        for (Mailbox { from, to }, letters, note) in notes {
+            if !counts(cx, to, note) {
                 continue;
             }
             let records = note.others.iter().chain([&note.record]).cloned().collect();
@@ -363,7 +400,7 @@ impl Client {
 
     pub(super) fn add_unread(&self, cx: &Context<'_>, unread: &mut UnreadMail) {
         unread.is_unlisted |= self.is_unlisted();
-        if !self.requests.is_hanging() {
+        if !self.requests.is_hanging() && (self.is_read || self.inbox.is_applying()) {
             unread.senders.extend(self.inbox.senders(cx, &self.mailboxes));
         }
     }
@@ -391,6 +428,11 @@ impl Client {
 
     pub(super) fn instalment_bytes(&self) -> Option<u64> {
         self.instalment_bytes
+    }
+
+    /// Whether this node has failed to read the mailbox, or one of its letters.
+    pub(super) fn has_unread(&self, mailbox: Mailbox) -> bool {
+        !self.is_read || self.mailboxes.get(&mailbox).is_some_and(Letters::has_postponed)
     }
 
     /// The writes that the letters of a mailbox show their sender to have.

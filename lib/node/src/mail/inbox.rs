@@ -144,9 +144,8 @@ impl Inbox {
 
     /// The members whose parcels are about to be applied.
     pub(super) fn senders(&self, cx: &Context<'_>, mailboxes: &Mailboxes) -> Vec<NodeId> {
-        let Some((current, ..)) = &self.parcel else { return Vec::new() };
         let next = next_parcels(cx, mailboxes).into_iter().map(|(mailbox, _)| mailbox.from);
-        next.chain([current.from]).collect()
+        next.chain(self.parcel.iter().map(|(mailbox, ..)| mailbox.from)).collect()
     }
 
     pub(super) fn must_meet(&self, member: NodeId) -> bool {
@@ -180,13 +179,16 @@ impl Inbox {
         inventory: &Inventory,
         mailboxes: &Mailboxes,
     ) {
-        if inventory.version().is_none() || inventory.version() == self.chosen_for {
+        if inventory.version().is_none()
+            || inventory.version() == self.chosen_for
+            || cx.membership.is_metered(&cx.me())
+        {
             return;
         }
         self.chosen_for = inventory.version();
         let mut sources = Vec::new();
         for (mailbox, letters) in inbound(cx, mailboxes) {
-            if letters.chunks().next().is_some() && !cx.membership.is_metered(&cx.me()) {
+            if letters.chunks().next().is_some() {
                 sources.extend(cx.key(mailbox).map(|key| (mailbox, letters, key)));
             }
         }
@@ -207,6 +209,8 @@ impl Inbox {
                 });
                 let Some((chunk, bytes)) = found.filter(|_| chosen.insert(hash)) else { continue };
                 if u64::from(bytes) > room || self.chunks.len() == MAILBOX_CHUNKS_MAX {
+                    // There may be room later.
+                    self.chosen_for = None;
                     return;
                 }
                 room -= u64::from(bytes);

@@ -2,7 +2,7 @@
 //!
 //! | letter | head | body |
 //! |---|---|---|
-//! | note | a [`Note`] | empty |
+//! | note | a [`Note`] | empty, and never read |
 //! | parcel | a [`Head`] | a [`Body`] |
 //! | chunk | empty | the bytes of a blob |
 

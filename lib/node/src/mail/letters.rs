@@ -78,6 +78,11 @@ impl Letters {
         self.0.is_empty()
     }
 
+    /// Whether a note or a parcel couldn't be read yet.
+    pub(super) fn has_postponed(&self) -> bool {
+        self.notes_and_parcels().any(|(_, _, content)| matches!(content, Content::Postponed))
+    }
+
     pub(super) fn contains(&self, name: &LetterName) -> bool {
         self.0.contains_key(name)
     }

@@ -13,7 +13,8 @@ use super::shipment::{FileProgress, Shipment};
 use super::status::{Obstacle, Whereabouts};
 use super::walk::{Draft, Walk};
 use super::{Carrier, Event, Situation, notes};
-use chinwag_base::limits::MAIL_MEMBERS_MAX;
+use chinwag_base::limits::{MAIL_MEMBERS_MAX, MAILBOX_KEY_LETTERS_MAX};
+use chinwag_base::mail::seal::OpenError;
 use chinwag_base::mail::{LetterName, Mailbox, Refusal, Serial};
 use chinwag_base::{BlobHash, FileName, Moment, WallTime};
 use chinwag_crdt::Clock;
@@ -28,6 +29,8 @@ const SLOW_INTERVAL: Duration = Duration::from_secs(30);
 const CONNECTED_DELAY: Duration = Duration::from_secs(5);
 /// The interval of the reviews without a cause, which notice an old note and the end of a delay.
 const IDLE_INTERVAL: Duration = Duration::from_secs(60);
+/// The same while the carrier hangs, so that a write is posted soon after it has answered.
+const HANGING_INTERVAL: Duration = Duration::from_secs(1);
 /// A sync client may send a deletion before the letter that replaces it.
 const FOLDER_DELETION_DELAY_MS: u64 = 5 * 60 * 1_000;
 /// The silence after which a member gets no more chunks, so that a forgotten laptop doesn't fill the carrier.
@@ -160,7 +163,7 @@ impl Outbox {
         if self.is_posting(requests) || !cx.has_reached(self.review_at) {
             return Vec::new();
         }
-        self.review_at = cx.now + IDLE_INTERVAL;
+        self.review_at = cx.now + if situation.may_post { IDLE_INTERVAL } else { HANGING_INTERVAL };
         let me = cx.gossip.replica().me();
         // A note of a later process shows that this one is outdated, and it is about to restart.
         if pair.own.note().is_some_and(|(serial, _)| serial.generation > me.generation) {
@@ -178,7 +181,9 @@ impl Outbox {
             cx.event(Event::MustMeet { member: to, is_behind: false });
         }
 
-        let mut surplus = self.surplus_letters(cx, pair.own, &taken);
+        // The walk doesn't reach the parcels behind an unreadable or a missing one, although they may be needed.
+        let may_delete = self.drafts.is_empty() && !pair.own.has_postponed() && !pair.theirs.has_postponed();
+        let mut surplus = if may_delete { self.surplus_letters(cx, pair, &taken) } else { Vec::new() };
         surplus.extend(self.review_chunks(cx, situation, requests, pair));
         cx.continue_at(self.review_at);
         surplus
@@ -206,7 +211,7 @@ impl Outbox {
         let obstacle = if their_note.is_none() {
             Some(Obstacle::NoNote)
         } else if !walk.assumed().is_empty() {
-            Some(Obstacle::MustMeet)
+            Some(if is_shown(walk.assumed()) { Obstacle::Unconfirmed } else { Obstacle::MustMeet })
         } else {
             (walk.room() == 0).then_some(Obstacle::MailboxFull)
         };
@@ -286,15 +291,18 @@ impl Outbox {
     fn surplus_letters(
         &mut self,
         cx: &Context<'_>,
-        own: &Letters,
+        pair: Pair<'_>,
         taken: &BTreeSet<LetterName>,
     ) -> Vec<LetterName> {
+        let own = pair.own;
         let note = own.note();
         let newest = own.parcels().map(|parcel| parcel.head.at).chain(note.map(|(_, note)| note.at)).max();
         let before = std::mem::take(&mut self.surplus);
         for (name, _, content) in own.notes_and_parcels() {
             let is_surplus = match (name, content) {
-                (_, Content::Refused(_)) => true,
+                (_, Content::Refused(OpenError::Damaged)) => true,
+                // The recipient reads this letter if it still has that version.
+                (_, Content::Refused(OpenError::Version(_))) => pair.theirs.note().is_some(),
                 (LetterName::Note(serial), _) => note.is_some_and(|(newest, _)| serial < newest),
                 (_, Content::Parcel(_)) => !taken.contains(&name),
                 _ => false,
@@ -304,7 +312,10 @@ impl Outbox {
             }
         }
 
-        let delay_ms = if self.carrier == Carrier::Folder { FOLDER_DELETION_DELAY_MS } else { 0 };
+        // A script that waits for each write would otherwise fill the mailbox within the delay.
+        let is_crowded = self.surplus.len() > MAILBOX_KEY_LETTERS_MAX / 4;
+        let delay_ms =
+            if self.carrier == Carrier::Folder && !is_crowded { FOLDER_DELETION_DELAY_MS } else { 0 };
         let due = self
             .surplus
             .iter()
@@ -368,7 +379,13 @@ impl Outbox {
 
         let is_uploading =
             !chunks.queue.is_empty() || requests.puts_to(self.mailbox).any(|name| name.is_chunk());
-        let rest = if progress.has_unavailable { Obstacle::ChunksMissing } else { Obstacle::Instalments };
+        let rest = if progress.has_unavailable {
+            Obstacle::ChunksMissing
+        } else if chunks.full_until.is_some() && pair.own.chunks().next().is_none() {
+            Obstacle::NoRoomForChunks
+        } else {
+            Obstacle::Instalments
+        };
         let is_stalled = !is_uploading && situation.may_post && !self.awaits_retry && surplus.is_empty();
         chunks.obstacle = hindrance.or(is_stalled.then_some(rest));
 

@@ -28,10 +28,14 @@ pub enum Whereabouts {
 pub enum Obstacle {
     /// The member lacks a write that is neither in this node's log nor in its parcels.
     MustMeet,
+    /// The same, but a third member has said that the member has that write. Its next note will show that.
+    Unconfirmed,
     /// The next parcels follow when the member has read those that wait.
     MailboxFull,
     /// The next chunks follow when the member has taken those that wait.
     Instalments,
+    /// The carrier has refused even the first chunk.
+    NoRoomForChunks,
     /// This node lacks chunks of a file that it has put.
     ChunksMissing,
     /// This end of the mailbox pays for its traffic, so no chunks travel.
@@ -67,6 +71,17 @@ pub struct CarrierStatus {
     pub problem: Option<Problem>,
     /// About the size of the files that it holds for one member at a time; `None` until it has said so.
     pub instalment_bytes: Option<u64>,
+}
+
+/// What a member may have left in its letters, and this node lacks.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Unread {
+    /// The number of writes that its letters show.
+    pub writes: u64,
+    /// The files that it has put, and that aren't whole here.
+    pub files: Vec<FileName>,
+    /// The carriers on which this node can't read all its letters.
+    pub carriers: Vec<Carrier>,
 }
 
 /// The node's mail, for reading.
@@ -117,10 +132,19 @@ impl MailView<'_> {
         if self.gossip.kept(member).clock().contains_all(writes) {
             return Whereabouts::OnDisk;
         }
-        self.best(member, |carrier, client| match client.outbox(member) {
-            Some(outbox) if outbox.has_left(writes) => Whereabouts::Left(carrier),
-            _ => self.prospect(carrier, client, member),
-        })
+        let on = |(carrier, client): (&Carrier, &Client)| match client.outbox(member) {
+            Some(outbox) if outbox.has_left(writes) => Whereabouts::Left(*carrier),
+            _ => self.prospect(*carrier, client, member),
+        };
+        let direct = if self.is_reachable(member) {
+            Whereabouts::Sending
+        } else {
+            Whereabouts::OnlyHere(Obstacle::NoCarrier)
+        };
+        match self.obstacle() {
+            Some(obstacle) => direct.min(Whereabouts::OnlyHere(obstacle)),
+            None => self.mail.clients.iter().map(on).fold(direct, Ord::min),
+        }
     }
 
     /// Where the files are that this node has to send to `member`, and the names of those that it may lack.
@@ -156,27 +180,18 @@ impl MailView<'_> {
                 None => (self.prospect(carrier, client, member), Vec::new()),
             }
         };
-        let known = self.mail.clients.iter().map(|(carrier, client)| on(*carrier, client)).min();
-        match known {
-            // A connection brings no chunks either then.
-            Some(metered @ (Whereabouts::OnlyHere(Obstacle::Metered(_)), _)) => metered,
-            known => {
-                let best = self.best(member, |carrier, client| on(carrier, client).0);
-                (best, known.map(|(_, names)| names).unwrap_or_default())
+        match self.mail.clients.iter().map(|(carrier, client)| on(*carrier, client)).min() {
+            // No chunk is posted for a member that gets them on its connection.
+            Some((Whereabouts::OnlyHere(Obstacle::Instalments), names)) if self.is_reachable(member) => {
+                (Whereabouts::Sending, names)
             }
+            Some(known) if self.obstacle().is_none() => known,
+            _ => (Whereabouts::OnlyHere(self.obstacle().unwrap_or(Obstacle::NoCarrier)), Vec::new()),
         }
     }
 
-    fn best(self, member: NodeId, on: impl Fn(Carrier, &Client) -> Whereabouts) -> Whereabouts {
-        let is_reachable = self.gossip.live(member).is_some() && !self.mail.absences.away().contains(&member);
-        let direct =
-            if is_reachable { Whereabouts::Sending } else { Whereabouts::OnlyHere(Obstacle::NoCarrier) };
-        match self.obstacle() {
-            Some(obstacle) => direct.min(Whereabouts::OnlyHere(obstacle)),
-            None => {
-                self.mail.clients.iter().map(|(carrier, client)| on(*carrier, client)).fold(direct, Ord::min)
-            }
-        }
+    fn is_reachable(self, member: NodeId) -> bool {
+        self.gossip.live(member).is_some() && !self.mail.absences.away().contains(&member)
     }
 
     /// What becomes of a letter for `member` that is not posted yet.
@@ -194,11 +209,21 @@ impl MailView<'_> {
         self.mail.clients.values().any(|client| client.must_meet(member))
     }
 
-    /// The number of writes that the letters of `member` show, and that this node lacks.
-    pub fn unapplied_writes(self, member: NodeId) -> u64 {
+    /// What may be lost if the letters of `member` are deleted now.
+    pub fn unread(self, member: NodeId) -> Unread {
+        if self.obstacle().is_some() {
+            return Unread::default();
+        }
         let mailbox = Mailbox { from: member, to: self.membership.me() };
-        let clocks = self.mail.clients.values().filter_map(|client| client.clock_in(mailbox));
-        clocks.map(|clock| clock.count_minus(self.gossip.replica().clock())).max().unwrap_or(0)
+        let clients = || self.mail.clients.iter();
+        let clocks = clients().filter_map(|(_, client)| client.clock_in(mailbox));
+        let files =
+            self.mail.inventory.files().filter(|it| it.is_named && it.version.by == member && !it.is_whole());
+        Unread {
+            writes: clocks.map(|clock| clock.count_minus(self.gossip.replica().clock())).max().unwrap_or(0),
+            files: files.filter(|_| self.carries_files()).map(|file| file.version.name.clone()).collect(),
+            carriers: clients().filter(|(_, client)| client.has_unread(mailbox)).map(|(it, _)| *it).collect(),
+        }
     }
 
     /// The version of the protocol in the letters of `member`, if it isn't this node's.

@@ -28,7 +28,7 @@ impl Node {
 
     fn peer_up(&mut self, now: Moment, peer: NodeId) {
         if let Some(waiting) = &mut self.peers_before_recovery {
-            waiting.insert(peer, None);
+            waiting.insert(peer, Vec::new());
         } else {
             self.gossip.handle(now, chinwag_gossip::Input::PeerUp { peer });
         }
@@ -118,10 +118,12 @@ impl Node {
 
     fn on_gossip_message(&mut self, now: Moment, from: NodeId, message: Message) {
         if let Some(waiting) = &mut self.peers_before_recovery
-            && let Some(latest_compare) = waiting.get_mut(&from)
+            && let Some(requests) = waiting.get_mut(&from)
         {
-            if matches!(message, Message::Compare { .. }) {
-                *latest_compare = Some(message);
+            if matches!(message, Message::Compare { .. } | Message::Want(_)) {
+                requests
+                    .retain(|earlier| std::mem::discriminant(earlier) != std::mem::discriminant(&message));
+                requests.push(message);
             }
             return;
         }

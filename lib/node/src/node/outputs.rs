@@ -179,7 +179,9 @@ impl Node {
             self.membership.handle(now, chinwag_membership::Input::Relays(used));
         }
         if let Some(addresses) = changes.with_mail {
-            self.mail.set_relays(&Vec::from_iter(addresses.iter().map(|at| at.keypair(self.overlay).id())));
+            let relays = Vec::from_iter(addresses.iter().map(|at| at.keypair(self.overlay).id()));
+            let (mail, cores) = self.mail_with_cores();
+            mail.set_relays(now, cores, &relays);
         }
     }
 }

@@ -4,7 +4,8 @@
 //! asleep may be told that the other is alive, but a laptop that starts the next morning may not. The limit
 //! is the longest time to a verdict, which is longer if a quiet link leads to the absent member.
 //!
-//! The same limit holds for a sighting, which `members` shows as "last seen".
+//! The same limit holds for a sighting, which `members` shows as "last seen". A letter is a sighting too,
+//! which its sender's clock dates.
 //!
 //! The time doesn't count while a process is stalled: its machine queues frames, which it later takes for
 //! new. A sleep, in which the link is down too, is no such exemption.
@@ -12,7 +13,7 @@
 use super::Checker;
 use super::paths::{Paths, is_fault};
 use super::quiet_links::QuietLinks;
-use crate::observation::{Fact, Host, Observation};
+use crate::observation::{Fact, Host, MailFact, Observation};
 use chinwag_base::Moment;
 use chinwag_membership::State;
 use std::collections::BTreeMap;
@@ -29,6 +30,9 @@ pub(super) struct FalseLife {
     /// For how long each absent host has been asleep, off or cut off, as of `counted_until`.
     absences: BTreeMap<Host, Duration>,
     counted_until: Moment,
+    /// When each host has last posted a letter.
+    posts: BTreeMap<Host, Moment>,
+    has_wrong_clock: bool,
     applied: u64,
     sightings: u64,
 }
@@ -41,6 +45,8 @@ impl FalseLife {
             quiet_links: QuietLinks::default(),
             absences: BTreeMap::new(),
             counted_until: Moment::ZERO,
+            posts: BTreeMap::new(),
+            has_wrong_clock: false,
             applied: 0,
             sightings: 0,
         }
@@ -99,9 +105,17 @@ impl Checker for FalseLife {
                     ));
                 }
             }
+            Fact::Mail(MailFact::Posted { host, .. }) => _ = self.posts.insert(host, observation.at),
+            Fact::Mail(MailFact::ClockChanged) => self.has_wrong_clock = true,
             Fact::PeersSeen { host, ref seen } => {
                 self.pass_until(observation.at);
                 for about in seen {
+                    let may_be_new = |at: &Moment| {
+                        self.has_wrong_clock || observation.at.since(*at) <= self.verdict_time_max
+                    };
+                    if self.posts.get(about).is_some_and(may_be_new) {
+                        continue;
+                    }
                     self.sightings += 1;
                     if let Some(absence) = self.long_absence(*about, observation.at) {
                         violations.push(format!(

@@ -28,6 +28,8 @@ pub enum CarrierMode {
     Resurrecting,
     /// It answers a get with another letter.
     Swapping,
+    /// It fails to read each large letter, like a placeholder that is only online.
+    Unreadable,
     /// It has lost all its letters when this mode begins.
     Erased,
     /// It refuses each request, like an unplugged stick.

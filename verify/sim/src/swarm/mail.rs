@@ -23,9 +23,11 @@ use std::ops::Range;
 pub(crate) const BEGIN_MS: u64 = 12_000;
 const FOUNDER: Host = Host(0);
 const QUIET_ROUNDS: usize = 7;
-const FAULTY_MODES: [CarrierMode; 8] = {
-    use CarrierMode::{Absent, Damaging, Delaying, Dropping, Erased, Hanging, Resurrecting, Swapping};
-    [Dropping, Delaying, Damaging, Resurrecting, Swapping, Erased, Absent, Hanging]
+const FAULTY_MODES: [CarrierMode; 9] = {
+    use CarrierMode::{
+        Absent, Damaging, Delaying, Dropping, Erased, Hanging, Resurrecting, Swapping, Unreadable,
+    };
+    [Dropping, Delaying, Damaging, Resurrecting, Swapping, Unreadable, Erased, Absent, Hanging]
 };
 
 /// A plan without steps.

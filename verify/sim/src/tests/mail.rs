@@ -12,6 +12,7 @@ use crate::world::World;
 use PlannedOp::{Add, Choice, Delete, Increment, Large, Set};
 use chinwag_base::mail::LetterName;
 use chinwag_crdt::Clock;
+use chinwag_node::mail::{Obstacle, Whereabouts};
 use std::ops::Range;
 
 const ADA: Host = Host(0);
@@ -346,6 +347,31 @@ fn a_folder_that_is_absent_or_hangs_delays_no_condition_twice_and_mail_resumes()
             [1, 1]
         );
     }
+}
+
+#[test]
+fn a_member_that_gives_up_its_folder_gets_no_further_parcel() {
+    let mut day = Day::new(2, MailCarrier::Folder);
+    day.stop(ADA).act(Action::UnsetFolder { host: BOB }).pass(1_000).sleep(BOB);
+    let record = day.start(ADA).pass(5_000).write(ADA, Set(0)).pass(5_000).run(|world| {
+        let whereabouts = world.node(ADA).unwrap().mail().writes(world.id_of(BOB), clock(world, ADA));
+        assert_eq!(whereabouts, Whereabouts::OnlyHere(Obstacle::NoNote));
+    });
+    assert!(record.posts(0..u64::MAX).iter().all(|(_, name, _)| matches!(name, LetterName::Note(_))));
+}
+
+#[test]
+fn parcels_that_cannot_be_read_for_a_while_are_not_deleted() {
+    let mut day = Day::new(2, MailCarrier::Folder);
+    day.act(Action::Snapshot { host: ADA }).sleep(BOB).write(ADA, Large(50_000)).pass(1_000);
+    day.write(ADA, Large(20_000))
+        .pass(1_000)
+        .write(ADA, Large(5_000))
+        .stop(ADA)
+        .act(Action::Skip { ms: DAY_MS });
+    day.carrier(CarrierMode::Unreadable).restore(ADA).pass(20_000).stop(ADA).carrier(CarrierMode::Sound);
+    let record = day.wake(BOB).pass(5_000).run(|_| {});
+    assert_eq!(record.mailed_to(BOB, 0..u64::MAX), 3);
 }
 
 #[test]

@@ -10,6 +10,8 @@ use rand::seq::IteratorRandom;
 use rand_chacha::ChaCha8Rng;
 use std::collections::{BTreeMap, BTreeSet};
 
+const LARGE_BYTES: usize = 30_000;
+
 type Letters = BTreeMap<(Mailbox, LetterName), Sealed>;
 
 #[derive(Debug, Default)]
@@ -48,6 +50,9 @@ impl Carrier {
                     CarrierMode::Swapping => self.letters.values().chain(self.deleted.values()).choose(rng),
                     _ => self.letters.get(&(mailbox, name)),
                 };
+                if self.mode == CarrierMode::Unreadable && letter.is_some_and(|it| it.0.len() > LARGE_BYTES) {
+                    return Answer::Refused(Refusal::Failed);
+                }
                 Answer::Read(letter.map(|it| if part == Part::Head { it.without_body() } else { it.clone() }))
             }
             Request::Delete { mailbox, names } => {

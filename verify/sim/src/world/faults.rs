@@ -55,6 +55,7 @@ impl World {
             Action::Renumber { host } => self.renumber(host),
             Action::Relay { relay, mode } => self.set_relay_mode(relay, mode),
             Action::Carrier { mode } => self.set_carrier_mode(mode),
+            Action::UnsetFolder { host } => self.feed(host, chinwag_node::mail::Input::Folder(false)),
             Action::AwaitSent { host } => self.await_sent(host),
             Action::Portal { host } => self.enter_portal(host),
             Action::Cut { from, to } => self.cut(from, to),

@@ -68,6 +68,7 @@ impl Client {
             }
         }
         self.mailboxes.retain(|_, letters| !letters.is_empty());
+        self.named.retain(|(mailbox, name)| self.mailboxes.get(mailbox).is_some_and(|it| it.contains(name)));
     }
 
     fn plan_folder_listing(&mut self, cx: &Context<'_>) {
@@ -140,8 +141,16 @@ impl Client {
         let Some(task) = self.requests.finish(number) else { return };
         let Some((mailbox, name, _)) = task.letter_to_read() else { return };
         match letter {
-            Ok(Letter::Parcel(head, Some(body))) => self.inbox.on_parcel_opened(cx, &head, body),
-            Ok(Letter::Parcel(head, None)) => self.on_read(mailbox, name, Content::Parcel(head)),
+            Ok(Letter::Parcel(head, Some(body))) if head.needs.are_met_by(cx.clock()) => {
+                self.inbox.on_parcel_opened(cx, &head, body);
+            }
+            Ok(Letter::Parcel(head, body)) => {
+                // The clock has changed since the choice, or the carrier has had two letters of this name.
+                if body.is_some() {
+                    self.inbox.on_parcel_failed();
+                }
+                self.on_read(mailbox, name, Content::Parcel(head));
+            }
             Ok(Letter::Note(note)) => self.on_read(mailbox, name, Content::Note(note)),
             Ok(Letter::Chunk(_)) => {}
             Err(why) => {
@@ -149,7 +158,10 @@ impl Client {
                     self.inbox.on_parcel_failed();
                 }
                 self.on_read(mailbox, name, Content::Refused(why));
-                if cx.membership.is_member(&mailbox.from) {
+                if mailbox.to == cx.me()
+                    && cx.membership.is_member(&mailbox.from)
+                    && self.named.insert((mailbox, name))
+                {
                     cx.event(Event::Refused { from: mailbox.from, carrier: self.carrier, why });
                 }
             }

@@ -19,6 +19,7 @@ mod grpc;
 mod idle;
 mod keys;
 mod link;
+mod mail;
 mod meet;
 mod nats;
 mod peers;
@@ -106,6 +107,7 @@ enum Task {
     },
     Bulk(bulk::BulkArgs),
     Meet(meet::MeetArgs),
+    Mail(mail::MailArgs),
     Dropouts(dropouts::DropoutArgs),
     Recover(recover::RecoverArgs),
     File(file::FileArgs),
@@ -214,6 +216,7 @@ async fn run() -> Result<ExitCode> {
         Task::Memory { keys } => keys::memory(&setup, keys).await?,
         Task::Bulk(task) => task.run(&setup).await?,
         Task::Meet(task) => meet::run(task, &setup).await?,
+        Task::Mail(task) => task.run(&setup).await?,
         Task::Dropouts(task) => task.run(&setup).await?,
         Task::Recover(task) => task.run(&setup).await?,
         Task::File(task) => task.run(&setup).await?,

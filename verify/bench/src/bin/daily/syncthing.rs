@@ -41,6 +41,11 @@ struct Device {
 impl Syncthing {
     /// Starts `size` daemons, and waits until all are connected to each other.
     pub async fn start(setup: &Setup, size: usize) -> Result<Self> {
+        Self::start_with_untrusted(setup, size, None).await
+    }
+
+    /// Like [`Syncthing::start`]. The member `untrusted` gets only encrypted files.
+    pub async fn start_with_untrusted(setup: &Setup, size: usize, untrusted: Option<usize>) -> Result<Self> {
         check_version()?;
 
         let mut cluster = setup.cluster()?;
@@ -48,7 +53,7 @@ impl Syncthing {
         for (member, device) in devices.iter().enumerate() {
             let home = cluster.home(member);
             fs::create_dir_all(home.join("files/.stfolder"))?;
-            fs::write(home.join("config.xml"), config(&home.join("files"), device, &devices))?;
+            fs::write(home.join("config.xml"), config(&home.join("files"), device, &devices, untrusted))?;
             let mut command = Command::new("syncthing");
             command.args(["serve", "--no-browser", "--no-restart", "--no-upgrade", "--home"]).arg(&home);
             // Syncthing panics without `HOME`, which it doesn't inherit under `--flush-ms`.
@@ -85,14 +90,19 @@ impl Syncthing {
     pub async fn share_folder(&self, path: &Path, files: u32) -> Result<PathBuf> {
         fs::rename(path, self.shared_path(0))?;
         self.scan().await?;
+        self.wait_for_files(1, files as usize).await?;
+        Ok(self.shared_path(1))
+    }
+
+    /// Waits until `member` has at least this many files, and needs no more.
+    pub async fn wait_for_files(&self, member: usize, files: usize) -> Result<()> {
         until("Syncthing has copied the folder", async || {
             // Syncthing counts in its database for each request, which slows it down.
             tokio::time::sleep(STATUS_INTERVAL).await;
-            let status: Value = serde_json::from_slice(&self.apis[1].get("/rest/db/status?folder=f").await?)?;
-            Ok(status["localFiles"] == files)
+            let status: Value = serde_json::from_slice(&self.apis[member].get("/rest/db/status?folder=f").await?)?;
+            Ok(status["localFiles"].as_u64() >= Some(files as u64) && status["needTotalItems"] == 0)
         })
-        .await?;
-        Ok(self.shared_path(1))
+        .await
     }
 
     /// Makes the first member look for changes.
@@ -140,8 +150,14 @@ fn generate(home: &Path) -> Result<Device> {
     Ok(Device { id, config_version, listen: listen.local_addr()?, api: api.local_addr()? })
 }
 
-fn config(folder: &Path, own: &Device, devices: &[Device]) -> String {
-    let sharing: String = devices.iter().map(|device| format!(r#"<device id="{}"/>"#, device.id)).collect();
+fn config(folder: &Path, own: &Device, devices: &[Device], untrusted: Option<usize>) -> String {
+    let is_untrusted = |device: &Device| untrusted.is_some_and(|member| devices[member].id == device.id);
+    let kind = if is_untrusted(own) { "receiveencrypted" } else { "sendreceive" };
+    let share = |device: &Device| {
+        let password = if is_untrusted(device) && !is_untrusted(own) { "bench" } else { "" };
+        format!(r#"<device id="{}"><encryptionPassword>{password}</encryptionPassword></device>"#, device.id)
+    };
+    let sharing: String = devices.iter().map(share).collect();
     let peer = |device: &Device| {
         format!(r#"<device id="{}"><address>tcp://{}</address></device>"#, device.id, device.listen)
     };
@@ -152,7 +168,7 @@ fn config(folder: &Path, own: &Device, devices: &[Device]) -> String {
     // Without `pullerDelayS`, the receiver waits a second before it fetches a change.
     format!(
         r#"<configuration version="{config_version}">
-  <folder id="f" path="{folder}" fsWatcherEnabled="false"><pullerDelayS>0</pullerDelayS>{sharing}</folder>
+  <folder id="f" path="{folder}" type="{kind}" fsWatcherEnabled="false"><pullerDelayS>0</pullerDelayS>{sharing}</folder>
   {peers}
   <gui enabled="true">
     <address>{api}</address><apikey>{API_KEY}</apikey><insecureSkipHostcheck>true</insecureSkipHostcheck>
