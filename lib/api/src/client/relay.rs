@@ -23,7 +23,8 @@ impl Client {
     /// # Errors
     /// `bad_request`, `refused` for a fifth relay, `not_member`, `storage`, or a transport error.
     pub async fn add_relay(&self, address: &str, query: RelayQuery) -> Result<Relay, Failure> {
-        let path = relay_path(address) + &paths::query(&query);
+        // `paths::query` leaves out what is false.
+        let path = relay_path(address) + &query.mail.map(|mail| format!("?mail={mail}")).unwrap_or_default();
         self.send_write(Method::PUT, &path, Bytes::new(), JSON, self.timeout).await
     }
 

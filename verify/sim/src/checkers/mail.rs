@@ -124,6 +124,8 @@ impl Mail {
         let has_all_files = samples.iter().all(|sample| !sample.lacks_chunks);
         if has_all_writes && has_all_files {
             self.converged_in.get_or_insert(self.rounds);
+        } else if has_all_writes && samples.iter().any(|sample| sample.seems_silent) {
+            self.count("rounds without chunks for a wrong clock");
         } else if self.rounds >= if has_all_writes { FILE_ROUNDS } else { KEY_ROUNDS } {
             let what = if has_all_writes { "chunks" } else { "writes" };
             violations.push(format!("a member lacks {what} after {} rounds of wakings", self.rounds));

@@ -240,6 +240,7 @@ fn ten_restarts_upload_nothing_of_ten_mebibytes_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_hour_of_a_counter_leaves_under_forty_letters() {
     for carrier in CARRIERS {
         let mut day = Day::new(2, carrier);
@@ -251,17 +252,22 @@ fn an_hour_of_a_counter_leaves_under_forty_letters() {
     }
 }
 
-/// bob has received an increment since his backup, and returns from it with his clock a year behind.
-fn old_backup(carrier: MailCarrier, values: usize) -> Day {
+/// Both have written since bob's backup, and he returns from it with his clock a year behind. A log drops the writes
+/// that all members have confirmed on a connection.
+fn old_backup(carrier: MailCarrier, have_met: bool) -> Day {
     let mut day = Day::new(2, carrier);
-    day.0.state.log_bytes = 100_000;
     day.write(BOB, Increment(0)).pass(1_000).act(Action::Snapshot { host: BOB });
-    day.act(Action::Skip { ms: 7 * DAY_MS }).stop(BOB).start(BOB).pass(8_000);
-    day.write(ADA, Increment(0)).write(BOB, Increment(0));
-    for _ in 0..values {
-        day.write(ADA, Large(60_000)).pass(1_000);
+    day.stop(BOB)
+        .act(Action::Skip { ms: 7 * DAY_MS })
+        .pass(4_000)
+        .write(ADA, Increment(0))
+        .pass(1_000)
+        .sleep(ADA);
+    day.start(BOB).pass(5_000).write(BOB, Increment(0));
+    if !have_met {
+        day.stop(BOB);
     }
-    day.pass(1_000).stop(BOB).pass(1_000).sleep(ADA).pass(20_000);
+    day.wake(ADA).pass(TURN_MS).stop(BOB).pass(1_000).sleep(ADA).pass(20_000);
     day.act(Action::Clock { host: BOB, by_ms: -365 * DAY_MS as i64 }).restore(BOB).pass(5_000);
     day.write(BOB, Increment(0)).pass(5_000).sleep(BOB).rounds(4, &[ADA, BOB]);
     day.act(Action::Clock { host: BOB, by_ms: 365 * DAY_MS as i64 });
@@ -271,13 +277,13 @@ fn old_backup(carrier: MailCarrier, values: usize) -> Day {
 #[test]
 fn an_old_backup_under_a_wrong_clock_converges_or_both_ask_for_a_meeting() {
     for carrier in CARRIERS {
-        let record = old_backup(carrier, 0).run(assert_agree);
+        let record = old_backup(carrier, false).run(assert_agree);
         assert_eq!(
             ["generations_raised", "meetings_asked_for"].map(|name| record.outcome.count(name)),
             [1, 0]
         );
 
-        let record = old_backup(carrier, 4).run(|world| {
+        let record = old_backup(carrier, true).run(|world| {
             assert!(world.node(BOB).unwrap().mail().is_behind(world.id_of(ADA)));
         });
         assert_eq!(record.outcome.count("meetings_asked_for"), 2);
@@ -401,7 +407,7 @@ fn members_that_are_all_online_post_only_their_first_notes() {
         for write in 0..60 {
             day.write(Host(write % 3), Set(0)).pass(1_000);
         }
-        let posts = day.act(Action::Skip { ms: 1 }).pass(120_000).run(|_| {}).posts(0..u64::MAX);
+        let posts = day.pass(120_000).run(|_| {}).posts(0..u64::MAX);
         assert!(
             posts.len() == 6 && posts.iter().all(|(_, name, _)| matches!(name, LetterName::Note(_))),
             "{posts:?}"

@@ -163,11 +163,11 @@ impl World {
         let Some(node) = self.serving_node(host).filter(|_| self.reaches_carrier(host)) else { return };
         let view = node.mail();
         let clock = node.gossip().replica().clock().clone();
-        // A member gets no chunks after 30 days without a letter, and so neither with a clock that is so far behind.
         let seems_silent = self.machines.iter().any(|it| it.ahead_ms.unsigned_abs() > 15 * 24 * 3_600_000);
         let mut sample = MailSample {
             is_active: view.obstacle().is_none(),
-            lacks_chunks: view.carries_files() && !seems_silent && self.lacks_chunks_of_authors(host, node),
+            lacks_chunks: view.carries_files() && self.lacks_chunks_of_authors(host, node),
+            seems_silent,
             ..MailSample::default()
         };
         for id in node.membership().records().map(|record| record.id()) {

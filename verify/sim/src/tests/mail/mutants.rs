@@ -93,7 +93,7 @@ fn rule_4_a_generation_that_stays_too_low_is_detected() {
         Output::Event(Event::Membership(chinwag_membership::Event::Outdated { .. })) => Vec::new(),
         output => vec![output],
     };
-    assert_mutant_detected("mail", &[old_backup(MailCarrier::Relay, 0).0], || Outputs(ignores));
+    assert_mutant_detected("mail", &[old_backup(MailCarrier::Relay, false).0], || Outputs(ignores));
 }
 
 #[test]
