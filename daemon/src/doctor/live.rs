@@ -175,6 +175,8 @@ async fn examine_member(
     let online = if is_offline { None } else { Some(stats.members.online()) };
     findings.extend(members::online_count_finding(online, stats.in_sync.of, stats.unreplicated_writes));
     findings.extend(conflicts_finding(stats.conflicts));
+    let carriers = crate::ops::mail::status(state, engine).await?.into_iter().flat_map(|mail| mail.carriers);
+    findings.extend(carriers.filter_map(|carrier| members::carrier_finding(&carrier)));
     for problem in engine.query_roster(namesakes::problems).await? {
         findings.push(Finding::warning(&problem.kind, problem.message, problem.hint.unwrap_or_default()));
     }

@@ -49,10 +49,6 @@ pub(crate) async fn is_on(engine: &Engine) -> Result<bool, Failure> {
     Ok(engine.query(|node, _, _| node.mail().obstacle().is_none()).await?)
 }
 
-pub(crate) async fn carries_files(engine: &Engine) -> Result<bool, Failure> {
-    Ok(engine.query(|node, _, _| node.mail().obstacle().is_none() && node.mail().carries_files()).await?)
-}
-
 /// Waits while the mail may bring a missing blob, unless none arrives for `timeout`. Returns whether it is stored now.
 pub(crate) async fn await_blob(
     engine: &Engine,
@@ -152,21 +148,17 @@ pub(crate) async fn read_letters_of(
     describe(state, engine, move |describer| describer.unread(member)).await
 }
 
-/// Says what the mail does with a new file of this size, unless it simply takes it.
+/// Says what the mail does with a new file of this size.
 pub(crate) fn note_on_file(node: &Node, bytes: u64) -> Option<String> {
     let mail = node.mail();
     if mail.obstacle().is_some() {
         return None;
     }
-    if !mail.carries_files() {
-        return Some(too_many_for_files(node));
-    }
-    let instalment = mail.carriers().iter().filter_map(|carrier| carrier.instalment_bytes).max()?;
-    (bytes > instalment).then(|| {
-        let size = human::size(instalment);
-        format!(
-            "mail takes it in instalments of about {size}, each after the recipient has read the last one"
-        )
+    let instalment = mail.carriers().iter().filter_map(|carrier| carrier.instalment_bytes).max();
+    Some(match instalment.filter(|instalment| bytes > *instalment).map(human::size) {
+        _ if !mail.carries_files() => too_many_for_files(node),
+        Some(size) => format!("mail takes it in instalments of about {size}, each after the recipient has read the last one"),
+        None => "mail takes it to the offline members while this daemon runs; `chinwag status` shows how far it is".to_owned(),
     })
 }
 
@@ -288,14 +280,17 @@ impl Describer<'_> {
     fn reason(&self, obstacle: Obstacle) -> String {
         match obstacle {
             Obstacle::MustMeet => "mail can't bring some older writes: be online together once".to_owned(),
-            Obstacle::Unconfirmed => "no letter from there confirms some older writes yet".to_owned(),
+            Obstacle::Unconfirmed => "no letter from that machine confirms some older writes yet".to_owned(),
             Obstacle::NoRoomForChunks => "the relay or folder has no room for chunks".to_owned(),
             Obstacle::MailboxFull => "the letters that wait must be read first".to_owned(),
             Obstacle::Instalments => "the instalment that waits must be read first".to_owned(),
             Obstacle::ChunksMissing => "this machine lacks some chunks".to_owned(),
             Obstacle::Metered(member) => format!("{}'s network is metered", self.names.label(&member)),
             Obstacle::LongSilent => "chunks wait only for a member that was seen within 30 days".to_owned(),
-            Obstacle::NoNote => "no letter from there has arrived yet".to_owned(),
+            Obstacle::NoNote => {
+                "no letter has come from that machine, which must first run with this relay or folder"
+                    .to_owned()
+            }
             Obstacle::Carrier(carrier) => {
                 let status = self.node.mail().carriers().into_iter().find(|it| it.carrier == carrier);
                 let problem =
@@ -331,13 +326,18 @@ fn progress(mail: &Mail, carries_files: bool) -> Vec<String> {
         return vec![format!("everything is {}{lid}", places.join(", and "))];
     }
 
-    let mut messages = Vec::from_iter(mail::describe(writes).iter().map(|place| format!("keys: {place}")));
-    if !carries_files {
-        return messages;
-    }
     let names = BTreeSet::from_iter(files.iter().flat_map(|it| it.files.iter().cloned()));
     let names = Vec::from_iter(names.into_iter().take(NAMED_FILES_MAX));
     let subject = if names.is_empty() { "files".to_owned() } else { format!("files ({})", names.join(", ")) };
-    messages.extend(mail::describe(files).iter().map(|place| format!("{subject}: {place}")));
+    let files = if carries_files { files } else { Vec::new() };
+    let mut messages = Vec::new();
+    // `top` and the page show only the first sentence.
+    for is_sent in [false, true] {
+        for (subject, deliveries) in [("writes", &writes), (&subject, &files)] {
+            let places =
+                mail::describe(deliveries.iter().copied().filter(|it| it.place.is_sent() == is_sent));
+            messages.extend(places.iter().map(|place| format!("{subject} are {place}")));
+        }
+    }
     messages
 }

@@ -106,7 +106,7 @@ pub struct FileStored {
     /// After a wait for the mail, where the file is on its way to each other member.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sent: Vec<crate::Delivery>,
-    /// Why the mail doesn't simply take the file to the offline members.
+    /// Otherwise, what the mail does with the file for the offline members.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mail_note: Option<String>,
     /// The duration of the request.

@@ -504,9 +504,14 @@ fn keeps_waiting(view: MailView<'_>, wait: &Wait, member: NodeId) -> bool {
         let is_untold = |client: &Client| client.outbox(member).is_none_or(|it| !it.has_told(&wait.writes));
         wait.request.is_none() && view.mail.absences.away().contains(&member) && working.any(is_untold)
     };
+    let owes_chunks = || {
+        wait.request.is_none()
+            && view.mail.absences.away().contains(&member)
+            && view.files(member).0 == Whereabouts::Sending
+    };
     match view.writes(member, &wait.writes) {
         Whereabouts::Sending => true,
         Whereabouts::OnlyHere(_) if !wait.ends_early => true,
-        _ => owes_note(),
+        _ => owes_note() || owes_chunks(),
     }
 }

@@ -82,6 +82,13 @@ impl MailDir {
     /// [`refusal`] converts the error for the member.
     pub fn answer(&mut self, member: NodeId, request: Request) -> io::Result<Answer> {
         let root = match (self.open(), self.kind, &request) {
+            // The directory was erased. The refusal makes the member list again, and post what is lost.
+            (Err(error), Kind::Relay { .. }, Request::Put { .. })
+                if is_absent(&error) && self.quota.used_bytes() > 0 =>
+            {
+                self.quota.forget(|_| true);
+                return Err(error);
+            }
             (Err(error), Kind::Relay { .. }, Request::Put { .. }) if is_absent(&error) => self.create()?,
             (Err(error), Kind::Relay { .. }, request) if is_absent(&error) => {
                 self.quota.forget(|_| true);
@@ -137,8 +144,7 @@ impl MailDir {
         OpenDir::open(&self.parent)?.at(dir_name(self.overlay)).open_dir()
     }
 
-    fn create(&mut self) -> io::Result<OpenDir> {
-        self.quota.forget(|_| true);
+    fn create(&self) -> io::Result<OpenDir> {
         OpenDir::create_all(&self.parent.join(dir_name(self.overlay)), 0o700)
     }
 

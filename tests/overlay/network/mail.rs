@@ -102,7 +102,7 @@ async fn a_file_above_the_quota_moves_in_instalments() {
     let film = random_bytes(5 << 20, 2);
     fs::write(env.path().join("film"), &film).unwrap();
     env.run("-n ada file put film").await.exits(0).assert_stderr("instalments of about 3.6 MiB");
-    env.wait_for_output("-n ada status", "files (film): not left for bob, because the instalment").await;
+    env.wait_for_output("-n ada status", "files (film) are not left for bob, because the instalment").await;
     assert!(!env.run("-n ada status").await.out.contains("lid"));
     ada.shut_down().await;
 
@@ -142,6 +142,7 @@ async fn an_unplugged_stick_stays_empty_and_damaged_letters_are_replaced() {
     fs::rename(&folder, &unplugged).unwrap();
     fs::create_dir(&folder).unwrap();
     env.run("-n ada set todo milk --wait sent").await.exits(1).assert_stderr("stick is not there");
+    env.wait_for_output("-n ada doctor", "no letters pass, because").await;
     assert_eq!(fs::read_dir(&folder).unwrap().count(), 0);
 
     fs::rename(&unplugged, &folder).unwrap();
@@ -169,8 +170,8 @@ async fn evict_first_reads_the_letters_of_a_lost_laptop_or_names_what_it_could_n
     ada.shut_down().await;
     let film = random_bytes(1 << 20, 3);
     fs::write(env.path().join("film"), &film).unwrap();
-    env.run("-n bob file put film --wait sent").await.exits(0);
-    bob.kill_9();
+    env.run("-n bob file put film").await.exits(0).assert_stderr("mail takes it");
+    bob.shut_down().await;
 
     let unplugged = env.path().join("unplugged");
     fs::rename(&folder, &unplugged).unwrap();

@@ -61,7 +61,8 @@ fn write_letter_seeds() {
     };
     write_seed_with_selector("letter", "note", 0, &codec::encode(&note));
 
-    let needs = Needs { folded: [(samples::id(2), chinwag_base::Generation::new(1))].into(), ..Needs::default() };
+    let needs =
+        Needs { folded: [(samples::id(2), chinwag_base::Generation::new(1))].into(), ..Needs::default() };
     let head = codec::encode(&Head { at: samples::NOW, needs, brings: Default::default() });
     let body = codec::encode(&Body { access: Vec::new(), bundles: Vec::new() });
     let head_len = u8::try_from(head.len()).expect("a short head");

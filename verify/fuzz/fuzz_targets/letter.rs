@@ -16,8 +16,13 @@ static KEY: LazyLock<Arc<MailboxKey>> = LazyLock::new(|| {
 });
 
 fn opens(name: LetterName, letter: Sealed) -> bool {
-    let work =
-        Work::Open { letter, part: Part::Whole, sender: id(PEERS[0]), overlay: overlay(), verifier: Default::default() };
+    let work = Work::Open {
+        letter,
+        part: Part::Whole,
+        sender: id(PEERS[0]),
+        overlay: overlay(),
+        verifier: Default::default(),
+    };
     matches!(Job { key: KEY.clone(), name, work }.run(), Outcome::Opened(Ok(_)))
 }
 

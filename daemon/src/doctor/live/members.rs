@@ -6,9 +6,11 @@ use crate::ops::members::OFFLINE_PROBLEM;
 use crate::ops::overlay::join::format_sockets;
 use chinwag_api::english;
 use chinwag_api::english::by_number;
+use chinwag_api::mail::Carrier;
 use chinwag_api::{CheckStatus, Finding, on_member};
 use chinwag_base::address::Transport;
 use chinwag_base::{Address, MemberState, NodeId};
+use chinwag_node::mail::Problem;
 use std::collections::BTreeMap;
 
 /// The consecutive anti-entropy timeouts with one peer from which the doctor reports that peer.
@@ -39,6 +41,17 @@ pub(super) fn cures_finding(address: &str) -> Finding {
     Finding::info("cures", message, format!("let it keep sealed letters: chinwag relay add {address} --mail"))
         .hint("keep both machines awake at the same time")
         .hint("add a member that is always on, such as a Raspberry Pi: chinwag invite")
+}
+
+/// Reports a carrier that takes no letters. The findings about the relays cover one that is unreachable.
+pub(super) fn carrier_finding(carrier: &Carrier) -> Option<Finding> {
+    let Carrier { is_folder, name, problem, .. } = carrier;
+    let problem = problem.as_ref().filter(|problem| **problem != Problem::Unreachable.to_string())?;
+    let hint = match is_folder {
+        true => "plug it in or make room there; or stop using it: chinwag config unset mail_folder",
+        false => "read the log of that relay, and check its flags --mail and --mail-max",
+    };
+    Some(Finding::warning("mail", format!("no letters pass, because {name} {problem}"), hint))
 }
 
 /// Reports a peer's `health` tag.

@@ -71,7 +71,7 @@ impl Put {
     /// If the name or the query is invalid, or this node is not a member.
     pub(crate) async fn begin(state: &Arc<State>, name: &str, query: FilePutQuery) -> Result<Self, Failure> {
         let engine = state.overlay_engine().await?;
-        let awaits_mail = query.wait == Some(chinwag_api::Wait::Sent) && mail::carries_files(&engine).await?;
+        let awaits_mail = query.wait == Some(chinwag_api::Wait::Sent) && mail::is_on(&engine).await?;
         let query = FilePutQuery {
             wait: if awaits_mail { Some(chinwag_api::Wait::Online) } else { query.wait },
             ..query
@@ -259,7 +259,7 @@ impl Put {
 
         let full_count = owners.full_count();
         let offline = owners.into_offline();
-        let mail_note = match offline.is_empty() {
+        let mail_note = match offline.is_empty() || self.awaits_mail {
             true => None,
             false => engine.query(move |node, _, _| mail::note_on_file(node, len)).await.unwrap_or_default(),
         };

@@ -22,7 +22,7 @@ use std::time::Duration;
 /// A folder announces no change.
 const FOLDER_LIST_INTERVAL: Duration = Duration::from_secs(5);
 /// A relay server doesn't announce the letters that expire, or that its disk loses.
-const RELAY_LIST_INTERVAL: Duration = Duration::from_hours(1);
+const RELAY_LIST_INTERVAL: Duration = Duration::from_mins(10);
 /// The shortest time between two listings, while a relay server announces one letter after the other.
 const LIST_PAUSE: Duration = Duration::from_millis(200);
 

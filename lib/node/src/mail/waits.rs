@@ -14,7 +14,7 @@ pub(super) struct Waits(Vec<Wait>);
 
 #[derive(Debug)]
 pub(super) struct Wait {
-    /// `None` for the shutdown, which also waits for the notes.
+    /// `None` for the shutdown, which also waits for the notes and the chunks.
     pub(super) request: Option<RequestId>,
     pub(super) writes: Clock,
     pub(super) until: Moment,

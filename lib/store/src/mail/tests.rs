@@ -59,6 +59,7 @@ fn a_relay_creates_its_directory_at_the_first_put_and_counts_its_letters_after_a
     assert_eq!((list(&mut dir, BOB), list(&mut dir, CLEO)), (vec![(parcel(1), 600)], vec![]));
 
     fs::remove_dir_all(&parent).unwrap();
+    assert_eq!(put(&mut dir, parcel(2), 10), Err(Refusal::Absent));
     assert_eq!(put(&mut dir, parcel(2), 10), Ok(Answer::Done));
 }
 

@@ -392,7 +392,7 @@ fn a_changed_file_sends_only_its_new_chunks() {
         day.0.files = Some(FilePlan { owners: 5, chunks_max: None, chunk_bytes: None });
         day.sleep(BOB).pass(20_000).act(put(1)).pass(3_000).sleep(ADA).rounds(1, &[BOB]);
         let changed = day.now();
-        day.wake(ADA).pass(5_000).act(put(2)).pass(3_000).sleep(ADA).rounds(1, &[BOB]);
+        day.wake(ADA).pass(5_000).act(put(2)).pass(100).stop(ADA).rounds(1, &[BOB]);
         let record = day.run(|world| assert_eq!(world.machines[BOB.index()].disk.blobs.len(), 6));
         let chunks =
             |during_ms| record.posts(during_ms).iter().filter(|(_, name, _)| name.is_chunk()).count();

@@ -171,7 +171,7 @@ impl FileArgs {
     }
 }
 
-pub fn write_random_file(path: &Path, mib: u32) -> Result<()> {
+fn write_random_file(path: &Path, mib: u32) -> Result<()> {
     let mut file = File::create(path)?;
     let mut random = ChaCha8Rng::seed_from_u64(1);
     let mut block = vec![0; MIB];

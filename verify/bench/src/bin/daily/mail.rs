@@ -5,14 +5,14 @@
 
 use crate::chinwag::Chinwag;
 use crate::cluster::{run, until};
-use crate::file::write_random_file;
 use crate::syncthing::Syncthing;
 use crate::{Figures, MIB, Setup, peers};
 use anyhow::{Context as _, Result, ensure};
 use chinwag_api::{Operation, RelayQuery, Wait, WriteOp, WriteRequest};
 use chinwag_bench::cost;
 use chinwag_bench::report::note;
-use std::fs;
+use std::fs::{self, File};
+use std::io::{self, Read as _};
 use std::path::Path;
 use std::time::Instant;
 
@@ -30,6 +30,9 @@ pub struct MailArgs {
     /// The size of the file in the third row
     #[arg(long, value_name = "N", default_value_t = 1_024, value_parser = clap::value_parser!(u32).range(1..))]
     mib: u32,
+    /// The rows to measure. Syncthing needs minutes for the second one
+    #[arg(long, value_name = "N,...", value_delimiter = ',', default_value = "1,2,3")]
+    rows: Vec<usize>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -42,14 +45,19 @@ impl MailArgs {
     pub async fn run(self, setup: &Setup) -> Result<Figures> {
         let dir = setup.directory()?;
         let film = dir.path().join("film");
-        write_random_file(&film, self.mib)?;
+        io::copy(
+            &mut File::open("/dev/urandom")?.take(u64::from(self.mib) << 20),
+            &mut File::create(&film)?,
+        )?;
         let many = format!("{} writes", self.writes);
         let file = format!("a file of {} MiB", self.mib);
+        let loads =
+            [("one write", Load::Writes(1)), (&many, Load::Writes(self.writes)), (&file, Load::File(&film))];
 
         let mut rows = Vec::new();
-        for (name, load) in [("one write", Load::Writes(1)), (&many, Load::Writes(self.writes)), (&file, Load::File(&film))] {
-            note(&format!("{name} ..."));
+        for (_, (name, load)) in (1..).zip(loads).filter(|(row, _)| self.rows.contains(row)) {
             let (ours, relay_mib) = through_relay(setup, load).await?;
+            note(&format!("{name}: chinwag took {ours:.2} s; Syncthing ..."));
             let theirs = through_untrusted_device(setup, load).await?;
             rows.push((name, [ours, theirs, ours / theirs, relay_mib]));
         }
@@ -82,8 +90,17 @@ async fn through_relay(setup: &Setup, load: Load<'_>) -> Result<(f64, f64)> {
         Load::Writes(count) => {
             for first in (0..count).step_by(WRITES_PER_REQUEST) {
                 let numbers = first..count.min(first + WRITES_PER_REQUEST);
-                let set = |n| Operation::from(WriteOp::Set { key: format!("note/{n}"), value: content(n).as_str().into() });
-                let request = WriteRequest { ops: numbers.map(set).collect(), wait: Some(Wait::Sent), ..Default::default() };
+                let set = |n| {
+                    Operation::from(WriteOp::Set {
+                        key: format!("note/{n}"),
+                        value: content(n).as_str().into(),
+                    })
+                };
+                let request = WriteRequest {
+                    ops: numbers.map(set).collect(),
+                    wait: Some(Wait::Sent),
+                    ..Default::default()
+                };
                 ensure!(sender.write(&request).await?.met, "a write is not left at the relay");
             }
         }
@@ -99,7 +116,8 @@ async fn through_relay(setup: &Setup, load: Load<'_>) -> Result<(f64, f64)> {
             until("the reader has all writes", has_all).await?;
         }
         Load::File(path) => {
-            let is_named = async || Ok(reader.files(&Default::default()).await.is_ok_and(|it| !it.files.is_empty()));
+            let is_named =
+                async || Ok(reader.files(&Default::default()).await.is_ok_and(|it| !it.files.is_empty()));
             until("the reader knows the file", is_named).await?;
             let copy = overlay.cluster.dir().join("copy");
             overlay.run(READER, &["file", "get", "film", "-o"], &copy).await?;
@@ -133,7 +151,9 @@ async fn through_untrusted_device(setup: &Setup, load: Load<'_>) -> Result<f64> 
     // Syncthing renames a file when it is whole. A look at the disk doesn't slow it down, as its API would.
     let mut arrived = 0;
     until("Syncthing has copied all files", async || {
-        let has = |n: usize| if let Load::File(_) = load { copy.exists() } else { copy.join(n.to_string()).exists() };
+        let has = |n: usize| {
+            if let Load::File(_) = load { copy.exists() } else { copy.join(n.to_string()).exists() }
+        };
         arrived += (arrived..count).take_while(|n| has(*n)).count();
         Ok(arrived == count)
     })

@@ -99,7 +99,8 @@ impl Syncthing {
         until("Syncthing has copied the folder", async || {
             // Syncthing counts in its database for each request, which slows it down.
             tokio::time::sleep(STATUS_INTERVAL).await;
-            let status: Value = serde_json::from_slice(&self.apis[member].get("/rest/db/status?folder=f").await?)?;
+            let status: Value =
+                serde_json::from_slice(&self.apis[member].get("/rest/db/status?folder=f").await?)?;
             Ok(status["localFiles"].as_u64() >= Some(files as u64) && status["needTotalItems"] == 0)
         })
         .await
