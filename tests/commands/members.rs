@@ -165,6 +165,7 @@ async fn doctor_blames_a_silent_member_only_while_the_relay_answers() {
     let env = TestEnv::new();
     let [_ada, mut bob] = env.overlay(["ada", "bob"]).await;
     let address = std::net::TcpListener::bind(LOOPBACK).unwrap().local_addr().unwrap().to_string();
+    env.run(&format!("-n ada relay add {address} --no-mail")).await.exits(0);
     let code = env.add_relay("ada", &address).await;
     let mut relay = env.start_relay(&[], "relay", &[&code, "--listen", &address]).await;
     wait_for_success(&env, "-n ada relay list", "connected by").await;
@@ -183,6 +184,16 @@ async fn doctor_blames_a_silent_member_only_while_the_relay_answers() {
     for misleading in ["may be off, asleep", "always on", "relay remove"] {
         assert!(!out.contains(misleading), "{out}");
     }
+}
+
+#[tokio::test]
+async fn a_folder_for_mail_is_in_use_at_once_and_until_its_setting_is_unset() {
+    let env = TestEnv::new();
+    let ada = env.start_founder("ada").await;
+    assert!(env.run("mail folder .").await.exits(0).out.contains("letters now go through"));
+    assert!(ada.status().await.mail.unwrap().carriers[0].is_listed);
+    env.run("config unset mail_folder").await.exits(0);
+    assert_eq!(ada.status().await.mail, None);
 }
 
 #[tokio::test]

@@ -33,6 +33,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 17] = [
 const PURE_DEPENDENCIES: [&str; 16] = [
     "base64",
     "bincode",
+    "aes-siv",
     "blake3",
     "bs58",
     "crc32fast",

@@ -15,6 +15,7 @@ const LAYERS: [(&str, &[&str]); 3] = [
             "disk",
             "plain_file",
             "side_file",
+            "mail",
             "rows",
             "database",
             "format",

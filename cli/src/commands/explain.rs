@@ -59,8 +59,9 @@ impl ExplainArgs {
         let client = context.client()?;
         let explanation = client.dial_and_explain(&self.member).await?;
         let sync = sync::compare(&client, &explanation.member).await?;
-        let (writes, files) =
-            client.status().await?.mail.map(|mail| (mail.writes, mail.files)).unwrap_or_default();
+        // The explanation stands without it.
+        let mail = client.status().await.ok().and_then(|status| status.mail);
+        let (writes, files) = mail.map(|mail| (mail.writes, mail.files)).unwrap_or_default();
         let of_member = |all: Vec<Delivery>| all.into_iter().find(|it| it.member == explanation.member.name);
         let explained =
             Explained { sync, mail: of_member(writes), mailed_files: of_member(files), explanation };

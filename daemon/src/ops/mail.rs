@@ -3,6 +3,7 @@
 //! The rules are in [`chinwag_node::mail`]. The sentences stand here once, for `status`, `top` and the page.
 
 use crate::engine::{Engine, State, requests};
+use crate::ops::keys::reader;
 use crate::roster::Names;
 use chinwag_api::mail::{self, Carrier, Delivery, Mail, Place};
 use chinwag_api::{Failure, english, human};
@@ -200,7 +201,7 @@ impl Describer<'_> {
         }
 
         for member in self.others() {
-            let writes = view.writes(member, self.node.gossip().replica().clock());
+            let writes = view.writes(member, reader::unchecked(self.node).clock());
             mail.writes.push(self.delivery(member, writes, &[]));
             let (files, names) = view.files(member);
             mail.files.push(self.delivery(member, files, &names));

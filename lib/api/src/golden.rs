@@ -63,8 +63,8 @@ const REPLIES: &str = r#"{"schema":"chinwag.index/1","endpoints":[{"method":"GET
 {"schema":"chinwag.invite/1","token":"cw2home-X","overlay":{"name":"home","id":"0123456789abcdef0123456789abcdef"},"uses":1,"role":"member","expires_unix_ms":600000,"expires_in_s":600,"addresses":[]}
 {"schema":"chinwag.connect/1","name":"pi","id":"12D3KooWAHoEkEqnKzM5PXFygh2movVBCSX3k8tDsT2cneU68Gyt","address":"/ip4/100.64.0.7/tcp/7171","announced":true}
 {"schema":"chinwag.join/1","overlay":{"name":"home","id":"0123456789abcdef0123456789abcdef"},"inviter":{"name":"ada","address":"/ip4/192.168.1.20/tcp/7171"},"after_ms":400,"members":2,"keys":14}
-{"schema":"chinwag.relays/1","relays":[{"address":"relay.example.org","code":"cwrelay-7QX4","added_by":["ada"],"state":"connected","connected_at":"/ip4/203.0.113.10/udp/7171/quic-v1","rtt_ms":31,"carries":["bob"]}]}
-{"schema":"chinwag.relay/1","address":"203.0.113.10:443","code":"cwrelay-7QX4","added_by":[],"state":"unreachable","why":"nothing listens on its port"}
+{"schema":"chinwag.relays/1","relays":[{"address":"relay.example.org","code":"cwrelay-7QX4","added_by":["ada"],"mail":true,"state":"connected","connected_at":"/ip4/203.0.113.10/udp/7171/quic-v1","rtt_ms":31,"carries":["bob"]}]}
+{"schema":"chinwag.relay/1","address":"203.0.113.10:443","code":"cwrelay-7QX4","added_by":[],"mail":true,"state":"unreachable","why":"nothing listens on its port"}
 {"schema":"chinwag.lab_cut/1","ids":["12D3KooWAHoEkEqnKzM5PXFygh2movVBCSX3k8tDsT2cneU68Gyt"]}
 {"schema":"chinwag.leave/1","name":"ada","pid":7,"confirmed":true,"lost_writes":0,"lost_records":0,"archive":"/d/left-q7Vf"}
 {"schema":"chinwag.handoff/1","writes":2,"records":0,"is_last_admin":false}

@@ -47,7 +47,7 @@ impl MailWork {
         };
         let dir = MailDir::of_folder(folder.path.clone(), overlay, folder.bytes_max);
         let started = MailThread::spawn(dir, on_answer).inspect_err(
-            |error| tracing::error!(target: "chinwag::store", %error, "cannot start a thread for mail"),
+            |error| tracing::debug!(target: "chinwag::store", %error, "cannot start a thread for mail"),
         );
         Some((folder, started.ok()?))
     }

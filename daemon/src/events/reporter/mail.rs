@@ -15,15 +15,18 @@ pub(super) fn line(event: &Event, node: &Node, names: &Names) -> LogLine {
     let name_of =
         |carrier| node.mail().relay_address(carrier).map_or("folder".to_owned(), |at| at.to_string());
     match *event {
-        Event::Left { to, carrier, writes } => {
-            LogEvent::MailLeft { to: names.label(&to), writes, files: Vec::new(), carrier: name_of(carrier) }
-                .into()
+        Event::Left { to, carrier, writes } => LogEvent::MailLeft {
+            to: names.label(&to),
+            count: writes,
+            files: Vec::new(),
+            carrier: name_of(carrier),
         }
+        .into(),
         Event::FilesLeft { to, carrier, ref files } => {
             let mut named = Subjects::default();
             files.iter().for_each(|name| named.add(name.as_str()));
             let files = named.into_list();
-            LogEvent::MailLeft { to: names.label(&to), writes: 0, files, carrier: name_of(carrier) }.into()
+            LogEvent::MailLeft { to: names.label(&to), count: 0, files, carrier: name_of(carrier) }.into()
         }
         Event::Read { from, carrier, writes } => {
             LogEvent::MailRead { from: names.label(&from), writes, carrier: name_of(carrier) }.into()

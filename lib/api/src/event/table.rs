@@ -438,11 +438,11 @@ events! {
         shared peer: String [Peer],
         private entries: usize,
     };
-    /// Letters with this many new `writes`, or with all that is missing of these `files`, wait for a member (`to`)
+    /// Letters with this `count` of new writes, or with all that is missing of these `files`, wait for a member (`to`)
     /// at the `carrier`: a relay's address, or `folder`.
     MailLeft = "mail.left", Gossip, Info, Shared {
         shared to: String [Peer],
-        shared writes: u64 [IfSet],
+        shared count: u64 [IfSet],
         shared files: Vec<String> [Keys, IfSet],
         shared carrier: String,
     };
@@ -463,8 +463,8 @@ events! {
     /// Mail can't bring all writes that `peer` lacks, or with `behind` that this daemon lacks. Both must be online
     /// together once.
     MailMustMeet = "mail.must_meet", Gossip, Warn, Shared { shared peer: String [Peer], shared behind: bool [IfSet] };
-    /// A `carrier` of mail fails, and why; `warn` if it is full, read-only or defective.
-    MailInterrupted = "mail.interrupted", Gossip, Info | Warn, Shared {
+    /// A `carrier` of mail fails, and why; `info` if it is only absent or silent.
+    MailInterrupted = "mail.interrupted", Gossip, Warn | Info, Shared {
         shared carrier: String [Subject],
         shared why: String,
     };

@@ -429,8 +429,8 @@ fn transfer_done(fact: &Fact) -> String {
 
 fn mail_left(fact: &Fact) -> String {
     let files = fact.keys_of_summary("files");
-    let content = match fact.number("writes") {
-        Some(writes) => counted(writes, "write"),
+    let content = match fact.number("count") {
+        Some(count) => counted(count, "write"),
         None if files.is_empty() => "letters".to_owned(),
         None => format!("the {} {}", english::by_number(files.len(), "file", "files"), english::list(&files)),
     };
