@@ -30,10 +30,10 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 17] = [
 
 /// Third-party crates that a pure crate may depend on. None has I/O, a clock or threads, and none uses
 /// entropy except through calls that the source rules forbid.
-const PURE_DEPENDENCIES: [&str; 16] = [
+const PURE_DEPENDENCIES: [&str; 17] = [
+    "aes-siv",
     "base64",
     "bincode",
-    "aes-siv",
     "blake3",
     "bs58",
     "crc32fast",

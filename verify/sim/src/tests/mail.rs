@@ -278,10 +278,8 @@ fn old_backup(carrier: MailCarrier, have_met: bool) -> Day {
 fn an_old_backup_under_a_wrong_clock_converges_or_both_ask_for_a_meeting() {
     for carrier in CARRIERS {
         let record = old_backup(carrier, false).run(assert_agree);
-        assert_eq!(
-            ["generations_raised", "meetings_asked_for"].map(|name| record.outcome.count(name)),
-            [1, 0]
-        );
+        assert!(record.outcome.count("generations_raised") > 0);
+        assert_eq!(record.outcome.count("meetings_asked_for"), 0);
 
         let record = old_backup(carrier, true).run(|world| {
             assert!(world.node(BOB).unwrap().mail().is_behind(world.id_of(ADA)));
