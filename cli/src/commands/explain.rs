@@ -79,9 +79,10 @@ impl ExplainArgs {
             if self.verbose || self.all {
                 self.print_evidence(&mut context.out, &explained.explanation)?;
             }
-            for (what, delivery) in [("writes", &explained.mail), ("files", &explained.mailed_files)] {
+            for (what, delivery) in [("writes are", &explained.mail), ("files are", &explained.mailed_files)]
+            {
                 for place in mail::describe(delivery.iter().filter(|it| it.place != Place::OnDisk)) {
-                    context.out.line(&format!("This daemon's {what} are {}.", printable(&place)))?;
+                    context.out.line(&format!("This daemon's {what} {}.", printable(&place)))?;
                 }
             }
             if let Some(diff) = &explained.sync {

@@ -334,10 +334,10 @@ fn progress(mail: &Mail, carries_files: bool) -> Vec<String> {
     let mut messages = Vec::new();
     // `top` and the page show only the first sentence.
     for is_sent in [false, true] {
-        for (subject, deliveries) in [("writes", &writes), (&subject, &files)] {
+        for (subject, deliveries) in [("writes are", &writes), (&format!("{subject} are"), &files)] {
             let places =
                 mail::describe(deliveries.iter().copied().filter(|it| it.place.is_sent() == is_sent));
-            messages.extend(places.iter().map(|place| format!("{subject} are {place}")));
+            messages.extend(places.iter().map(|place| format!("{subject} {place}")));
         }
     }
     messages
