@@ -62,11 +62,16 @@ impl<'a> Walk<'a> {
             Walk { replica, row, taken: Vec::new(), certain: Clock::new(), assumed: Clock::new(), reached };
         walk.take(&mut parcels);
         walk.certain = walk.reached.clone();
-        if replica.first_unlogged(&walk.reached).is_some() {
-            let logged = dots_of(&logged_beyond(replica, &walk.reached));
-            walk.assumed = replica.clock().without(&walk.reached).without(&logged);
-            walk.reached.merge(&walk.assumed);
-            walk.take(&mut parcels);
+        // A parcel may have the last copy of a write that can travel, so that write is assumed only if it stays missing.
+        let mut waiting = Clock::new();
+        parcels.iter().for_each(|parcel| waiting.merge(&parcel.head.brings));
+        for spared in [waiting, Clock::new()] {
+            if replica.first_unlogged(&walk.reached).is_some() {
+                let logged = dots_of(&logged_beyond(replica, &walk.reached));
+                walk.assumed.merge(&replica.clock().without(&walk.reached).without(&logged).without(&spared));
+                walk.reached.merge(&walk.assumed);
+                walk.take(&mut parcels);
+            }
         }
         walk
     }

@@ -180,6 +180,19 @@ impl Checker for Mail {
                 self.on_return(*host);
             }
             Fact::Resumed { host } => self.on_return(*host),
+            // A member that was connected needs a note once it is away.
+            Fact::Stopped { host, .. } | Fact::Paused { host } | Fact::Unplugged { host } => {
+                let is_awake = |member| {
+                    self.samples
+                        .get(member)
+                        .is_some_and(|(at, _)| observation.at.since(*at) <= SAMPLE_GAP_MAX)
+                };
+                let woken =
+                    Vec::from_iter(self.samples.keys().filter(|it| *it != host && is_awake(it)).copied());
+                self.renewed.retain(|(from, to)| {
+                    !(to == host && woken.contains(from) || from == host && woken.contains(to))
+                });
+            }
             Fact::TimeSkipped { .. } => self.renewed.clear(),
             Fact::Mail(MailFact::Sampled { host, sample }) => {
                 self.on_sample(observation.at, *host, sample, violations)
