@@ -609,6 +609,8 @@ pub struct MailSample {
     pub must_meet: bool,
     /// Whether its disk lacks a chunk of a named file, which the disk of the file's author has.
     pub lacks_chunks: bool,
+    /// Whether it lacks one that the author lacks too. Another member sends that only after a week.
+    pub awaits_other_holders: bool,
     /// Whether a wall clock is so wrong that a member seems to be silent for 30 days, and so gets no chunks.
     pub seems_silent: bool,
     /// Whether one of its mailboxes at a relay server has more than one letter.

@@ -2,7 +2,7 @@
 //!
 //! A *turn* is a time in which a member runs and reaches the carrier, and a *round* ends when each member has had one.
 //!
-//! 1. Three rounds after the last fault and write, all members have the same writes, or one says that they must meet.
+//! 1. Three rounds after the last fault, write and news of a join, all members have the same writes, or one says that they must meet.
 //!    Two rounds later they have the files too.
 //! 2. Until the first fault, a write that is reported as left arrives in the recipient's next turn, and before a
 //!    condition there is decided. Between two members, no write is then posted twice.
@@ -82,6 +82,9 @@ impl Mail {
             self.left.entry(*member).or_default().merge(&sample.clock);
         }
         let before = self.samples.insert(host, (now, sample.clone()));
+        if before.as_ref().is_some_and(|(_, earlier)| earlier.members.len() < sample.members.len()) {
+            self.restart_rounds();
+        }
         if before.is_none_or(|(at, _)| now.since(at) > SAMPLE_GAP_MAX)
             || self.is_carrier_faulty
             || self.is_relay_faulty
@@ -122,7 +125,9 @@ impl Mail {
         }
         let has_all_writes = samples.array_windows().all(|[one, next]| one.clock == next.clock);
         let has_all_files = samples.iter().all(|sample| !sample.lacks_chunks);
-        if has_all_writes && has_all_files {
+        if has_all_writes && has_all_files && samples.iter().any(|sample| sample.awaits_other_holders) {
+            self.count("rounds with a file that its author lacks");
+        } else if has_all_writes && has_all_files {
             self.converged_in.get_or_insert(self.rounds);
         } else if has_all_writes && samples.iter().any(|sample| sample.seems_silent) {
             self.count("rounds without chunks for a wrong clock");

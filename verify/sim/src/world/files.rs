@@ -257,17 +257,19 @@ impl World {
         }
     }
 
-    /// Whether `host` lacks a chunk of a file that it names, although the file's author is a member and has it.
-    pub(super) fn lacks_chunks_of_authors(&self, host: Host, node: &chinwag_node::Node) -> bool {
+    /// For each file that `host` names and doesn't have whole, whether its author is a member and has it.
+    pub(super) fn incomplete_files(&self, host: Host, node: &chinwag_node::Node) -> Vec<bool> {
         let has = |host: Host, blob: &Blob| {
             self.machines[host.index()].disk.blobs.contains_key(&RecordKey::Blob(blob.hash()).id())
         };
-        files::list(node.gossip().replica()).iter().any(|file| {
+        let mut incomplete = Vec::new();
+        for file in files::list(node.gossip().replica()) {
             let author = self.host_of(&file.by).filter(|_| node.membership().is_member(&file.by));
             let chunks = chunks_of(file.size as u32, self.large_chunk_bytes().unwrap_or(CHUNK_BYTES));
             let all_at = |host| chunks.iter().all(|chunk| has(host, chunk));
-            author.is_some_and(all_at) && !all_at(host)
-        })
+            incomplete.extend((!all_at(host)).then(|| author.is_some_and(all_at)));
+        }
+        incomplete
     }
 
     fn large_chunk_bytes(&self) -> Option<usize> {

@@ -164,9 +164,11 @@ impl World {
         let view = node.mail();
         let clock = node.gossip().replica().clock().clone();
         let seems_silent = self.machines.iter().any(|it| it.ahead_ms.unsigned_abs() > 15 * 24 * 3_600_000);
+        let incomplete = self.incomplete_files(host, node);
         let mut sample = MailSample {
             is_active: view.obstacle().is_none(),
-            lacks_chunks: view.carries_files() && self.lacks_chunks_of_authors(host, node),
+            lacks_chunks: view.carries_files() && incomplete.contains(&true),
+            awaits_other_holders: incomplete.contains(&false),
             seems_silent,
             ..MailSample::default()
         };
@@ -180,7 +182,10 @@ impl World {
 
             let mailbox = Mailbox { from: self.id_of(host), to: id };
             let letters = self.carrier.letters().keys().filter(|(at, _)| *at == mailbox).count();
-            sample.has_surplus |= letters > 1 && self.plan.mail() == Some(MailCarrier::Relay);
+            // A restored founder may have lost its eviction of a host that never returns.
+            sample.has_surplus |= letters > 1
+                && !self.removed.contains(&member)
+                && self.plan.mail() == Some(MailCarrier::Relay);
         }
         self.observe(Fact::Mail(MailFact::Sampled { host, sample: MailSample { clock, ..sample } }));
     }
