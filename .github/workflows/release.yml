@@ -1,4 +1,4 @@
-# A tag such as v0.3.0 publishes four archives, two Debian packages and a container image, once the tests have passed and each of
+# A tag such as v0.4.0 publishes four archives, two Debian packages and a container image, once the tests have passed and each of
 # them has run on its own system. The packages and the image have the archives' programs. CONTRIBUTING.md has the steps around it.
 name: Release
 on:

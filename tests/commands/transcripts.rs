@@ -11,7 +11,7 @@ async fn text_output_matches_its_transcript() {
         &env,
         r#"
         $ chinwag -V
-        chinwag 0.3.0 (commit [..])
+        chinwag 0.4.0 (commit [..])
         $ chinwag keys
 
         $ chinwag set greeting hello
@@ -83,7 +83,7 @@ async fn text_output_matches_its_transcript() {
         NAME     STATE  LAST SEEN  BEHIND  ADDRESS  φ  RTT  ROLE
         alpha *  alive          –       0  [..]  –    –  admin
         $ chinwag status
-        alpha    healthy · up [..] · overlay home · chinwag 0.3.0, protocol 19
+        alpha    healthy · up [..] · overlay home · chinwag 0.4.0, protocol 19
         members  1 alive · 0 suspect · 0 down
         state    3 keys · digest [..] · no other members to sync with
         dht      1 member can own records · 0 records here · 0 B
@@ -137,9 +137,9 @@ async fn json_output_matches_its_transcript() {
         ? 4
 
         $ chinwag --json members
-        {"schema":"chinwag.members/1","members":[{"name":"alpha","id":"12D3KooW[..]","self":true,"state":"alive","release":"0.3.0","phi":null,"incarnation":[..],"generation":"[..]","rtt_ms":null,"heard_ms":null,"behind":0,"digest":"[..]","via":null,"addresses":["/ip4/127.0.0.1/tcp/[..]"],"stall_ms":[..],"suspected_by":[],"down_in_ms":null}],"probe_loss":[..]}
+        {"schema":"chinwag.members/1","members":[{"name":"alpha","id":"12D3KooW[..]","self":true,"state":"alive","release":"0.4.0","phi":null,"incarnation":[..],"generation":"[..]","rtt_ms":null,"heard_ms":null,"behind":0,"digest":"[..]","via":null,"addresses":["/ip4/127.0.0.1/tcp/[..]"],"stall_ms":[..],"suspected_by":[],"down_in_ms":null}],"probe_loss":[..]}
         $ chinwag --json status
-        {"schema":"chinwag.status/1","name":"alpha","id":"12D3KooW[..]","generation":"[..]","overlay":{"name":"home","id":"[..]"},"role":"admin","pid":[..],"release":"0.3.0","protocol":19,"uptime_ms":[..],"healthy":true,"problems":[],"members":{"connecting":0,"alive":1,"suspect":0,"down":0,"stopped":0},"phi_highest":null,"keys":2,"conflicts":0,"digest":"[..]","in_sync":{"members":1,"of":1},"only_here":0,"behind":0,"gossip":{"queue":0,"queue_max":8192,"rounds_per_s":[..],"in_bytes_per_s":[..],"out_bytes_per_s":[..]},"addresses":["/ip4/127.0.0.1/tcp/[..]"],"socket":"[..]/run/alpha.sock","data":"[..]/alpha"}
+        {"schema":"chinwag.status/1","name":"alpha","id":"12D3KooW[..]","generation":"[..]","overlay":{"name":"home","id":"[..]"},"role":"admin","pid":[..],"release":"0.4.0","protocol":19,"uptime_ms":[..],"healthy":true,"problems":[],"members":{"connecting":0,"alive":1,"suspect":0,"down":0,"stopped":0},"phi_highest":null,"keys":2,"conflicts":0,"digest":"[..]","in_sync":{"members":1,"of":1},"only_here":0,"behind":0,"gossip":{"queue":0,"queue_max":8192,"rounds_per_s":[..],"in_bytes_per_s":[..],"out_bytes_per_s":[..]},"addresses":["/ip4/127.0.0.1/tcp/[..]"],"socket":"[..]/run/alpha.sock","data":"[..]/alpha"}
         $ chinwag --json invite --uses 3 --expires 2h --role admin
         {"schema":"chinwag.invite/1","token":"cw2home-[..]","overlay":{"name":"home","id":"[..]"},"uses":3,"role":"admin","expires_unix_ms":[..],"expires_in_s":7200,"addresses":["/ip4/127.0.0.1/tcp/[..]","/ip4/127.0.0.1/udp/[..]/quic-v1"]}
         $ chinwag --json leave --force
@@ -172,7 +172,7 @@ async fn three_member_output_matches_its_transcript() {
         $ chinwag -n beta set k w --wait all
         k = "w" · on 3 of 3 members after [..]
         $ chinwag -n beta status --verbose
-        beta     healthy · up [..] · overlay home · chinwag 0.3.0, protocol 19
+        beta     healthy · up [..] · overlay home · chinwag 0.4.0, protocol 19
         members  3 alive · 0 suspect · 0 down[..]
         state    1 key · digest [..] · [..] of 3 members in sync
         dht      3 members can own records · 0 records here · 0 B[..]
@@ -184,7 +184,7 @@ async fn three_member_output_matches_its_transcript() {
         alpha   alive [..] 127.0.0.1:[..] admin
         gamma   alive [..] 127.0.0.1:[..] member
         $ chinwag -n beta --json members
-        {"schema":"chinwag.members/1","members":[{"name":"beta",[..]},{"name":"alpha",[..],"self":false,"state":"alive","release":"0.3.0","phi":[..],"incarnation":[..],"generation":"[..]","rtt_ms":[..],"heard_ms":[..],"behind":[..],"digest":"[..]","via":"direct","addresses":["/ip4/127.0.0.1/tcp/[..]","/ip4/127.0.0.1/udp/[..]/quic-v1"],"rto_ms":[..],"stall_ms":[..],"suspected_by":[],"down_in_ms":null},{"name":"gamma",[..]}],"probe_loss":[..],"grants":[{"name":"alpha",[..],"role":"admin",[..]}]}
+        {"schema":"chinwag.members/1","members":[{"name":"beta",[..]},{"name":"alpha",[..],"self":false,"state":"alive","release":"0.4.0","phi":[..],"incarnation":[..],"generation":"[..]","rtt_ms":[..],"heard_ms":[..],"behind":[..],"digest":"[..]","via":"direct","addresses":["/ip4/127.0.0.1/tcp/[..]","/ip4/127.0.0.1/udp/[..]/quic-v1"],"rto_ms":[..],"stall_ms":[..],"suspected_by":[],"down_in_ms":null},{"name":"gamma",[..]}],"probe_loss":[..],"grants":[{"name":"alpha",[..],"role":"admin",[..]}]}
         $ chinwag -n alpha invite
         chinwag join cw2home-[..]
         ! Good for one use within 10m00s, as member. Type this on the other machine:
