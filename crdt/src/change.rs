@@ -41,6 +41,9 @@ pub struct Change {
     pub local: bool,
     /// Whether the write has only removed values that had expired already.
     pub is_expiry: bool,
+    /// Whether the write has added or removed a value with a lease. In a state transfer, whether the key has
+    /// or had any such value.
+    pub has_lease: bool,
     /// `what` describes the stored cell. If that has hidden values, watchers see something else.
     pub leases: Option<Box<LeaseEffects>>,
 }
@@ -130,6 +133,7 @@ impl Change {
             kinds: Vec::new(),
             local: false,
             is_expiry: false,
+            has_lease: false,
             leases: None,
         }
     }

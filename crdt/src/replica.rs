@@ -388,6 +388,8 @@ impl Replica {
         change.is_expiry = self.removes_only_expired(entry);
         let ((), effects) = self.cells.alter(&entry.key, entry.effect.kind(), |cell, delta| {
             change.replaced = cell.unleased_siblings(|dot| entry.removed.contains(dot));
+            change.has_lease = matches!(entry.effect, Effect::Leased { .. })
+                || cell.has_leases() && entry.removed.iter().any(|dot| cell.lease(dot).is_some());
             let stamp_before = cell.register.stamp();
             change.what = cell.apply(entry, is_removed, delta);
             change.stamp = Some(cell.register.stamp()).filter(|stamp| *stamp != stamp_before);

@@ -86,6 +86,8 @@ pub const PEER_QUERY_SPACING_MS: u64 = 20;
 pub const QUERIES_PER_PEER_MAX: usize = 16;
 /// Earlier values that a daemon keeps of one key, for `chinwag history`: the edits of a few days.
 pub const PAST_VALUES_MAX: usize = 10;
+/// Changes that a daemon keeps of one set, flag or counter. One command often adds or removes many elements.
+pub const PAST_EDITS_MAX: usize = 100;
 /// How long an earlier value is kept after it was replaced or deleted: longer than a holiday.
 pub const PAST_TTL_MS: u64 = 30 * 24 * 3_600 * 1_000;
 /// Ranges of late writes whose time of arrival a daemon keeps. A catch-up takes about one for each writer, so

@@ -10,7 +10,7 @@ use crate::render::value::{key_arguments, key_path};
 use crate::{complete, duration};
 use chinwag_api::past::CHANGES_MAX;
 use chinwag_api::{
-    Cell, Client, Content, Exit, Failure, KeyChange, KeyChanges, KeyChangesQuery, Kind, Past, Pattern,
+    AppliedOp, Cell, Client, Content, Exit, Failure, KeyChange, KeyChanges, KeyChangesQuery, Kind, Past, Pattern,
     Sibling,
 };
 use chinwag_base::key::printable;
@@ -19,13 +19,14 @@ const CHANGES_DEFAULT: u32 = 100;
 
 /// Show what has changed, when, and by which member
 ///
-/// With one key, lists its values. With a pattern or nothing, lists the latest writes to all those keys
+/// With one key, lists its values or changes. With a pattern or nothing, lists the latest writes to all those keys
 /// and files.
 /// That list is sorted by the writers' clocks, so a wrong clock puts a write in the wrong place.
 /// On a terminal, a value is cut at the end of its row. A pipe gets all of it.
 ///
-/// Each member keeps the last 10 values that it has seen replaced or deleted, for 30 days. Counters, sets,
-/// and values with a --ttl or --ephemeral leave none. `chinwag get KEY --back N` prints a value exactly.
+/// Each member keeps the last 10 values that it has seen replaced or deleted, for 30 days. `chinwag get KEY
+/// --back N` prints one exactly. Of a set, a flag or a counter it keeps the last 100 changes, and a member's
+/// increments within one hour count as one. Values with a --ttl or --ephemeral leave no history.
 ///
 /// A row `gap` stands where values may be missing, as after a --ttl, a bulk write, a state transfer or a
 /// crash. The values below it have no number, so --back fails for them; --json has their exact bytes.
@@ -35,7 +36,6 @@ const CHANGES_DEFAULT: u32 = 100;
   chinwag history cfg/ --member bob
   chinwag history notes
   chinwag history user --field city
-  chinwag logs --all --key visits  # for a counter or a set
   chinwag get notes --back 1 -o old && chinwag set notes - < old  # undoes the last write")]
 #[command(mut_arg("field", |field| field.requires("key")))]
 pub(crate) struct HistoryArgs {
@@ -175,7 +175,7 @@ fn omissions(found: &KeyChanges, query: &KeyChangesQuery) -> String {
     if !found.files.is_empty() {
         omitted.push("removals of files that were put again".to_owned());
     }
-    omitted.push("counters, sets, purged files, and earlier values that expire".to_owned());
+    omitted.push("purged files, and earlier values that expire".to_owned());
     format!("Not listed: {}.", omitted.join("; "))
 }
 
@@ -183,8 +183,10 @@ fn omissions(found: &KeyChanges, query: &KeyChangesQuery) -> String {
 pub(super) async fn with_deletion(client: &Client, key: &str, field: &[String], failure: Failure) -> Failure {
     let query = KeyChangesQuery { pattern: Some(Pattern::escape(key)), ..KeyChangesQuery::default() };
     let changes = client.key_changes(&query).await.unwrap_or_default().changes;
-    let deletion =
-        changes.iter().rfind(|it| it.key == key && it.field.starts_with(field) && it.was.is_some());
+    let last = changes.iter().rfind(|it| it.key == key && it.field.starts_with(field));
+    let deletion = last.filter(|it| {
+        matches!(it.write.what, AppliedOp::Del {} | AppliedOp::Rm { .. } | AppliedOp::Disable {})
+    });
     let Some(KeyChange { write, field, .. }) = deletion else { return failure };
     let writer = printable(write.origin.as_deref().unwrap_or("another member"));
     // The value itself is left out, because errors end up in journals and mails.

@@ -18,6 +18,7 @@ pub(crate) struct CellBeforeMerge {
     elements: BTreeSet<Value>,
     total: Option<i128>,
     replaced: Vec<Sibling>,
+    had_leases: bool,
 }
 
 impl CellBeforeMerge {
@@ -37,7 +38,7 @@ impl CellBeforeMerge {
             removed.iter().any(is_it) && !new.iter().copied().any(is_it)
         };
         let replaced = cell.unleased_siblings(is_replaced);
-        CellBeforeMerge { was_on: cell.is_on(), elements, total, replaced }
+        CellBeforeMerge { was_on: cell.is_on(), elements, total, replaced, had_leases: cell.has_leases() }
     }
 
     /// Appends to `changes` the differences that readers see between this snapshot and the cell `after`.
@@ -51,12 +52,14 @@ impl CellBeforeMerge {
         changes: &mut Vec<Change>,
     ) {
         let mut replaced = std::mem::take(&mut self.replaced);
+        let has_lease = self.had_leases || after.has_leases();
         let mut emit = |what, dot: Option<Dot>, hlc: Option<Hlc>| {
             // The first change is the register's, if it has lost a value.
             let replaced = std::mem::take(&mut replaced);
             let siblings = after.siblings_after(&what);
             let kinds = after.kinds().chain(is_map.then_some(Kind::Map)).collect();
-            changes.push(Change { dot, hlc, replaced, siblings, kinds, ..Change::new(key.clone(), what) });
+            let change = Change::new(key.clone(), what);
+            changes.push(Change { dot, hlc, replaced, siblings, kinds, has_lease, ..change });
         };
         register_changes(removed, new, after, &mut emit);
         self.set_changes(new, after, &mut emit);

@@ -115,11 +115,11 @@ impl Content {
     }
 }
 
-/// A current or an earlier write to a register; see [`Node::past`](super::Node::past).
+/// A current or an earlier write; see [`Node::past`](super::Node::past).
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PastWrite {
-    /// [`AppliedOp::Set`] with its value, or [`AppliedOp::Del`].
+    /// The operation. One increment is the sum of a member's increments within an hour.
     pub what: AppliedOp,
     /// The writer's name; `None` for a deletion that a state transfer has brought.
     pub origin: Option<String>,

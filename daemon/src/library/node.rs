@@ -188,7 +188,8 @@ impl Node {
     }
 
     /// Lists the current values of `key`, and the last ones that this node has seen replaced or deleted,
-    /// newest first. `field` is the path to a field of a map, and empty for the key itself.
+    /// newest first. For a set, a flag or a counter, lists its last changes.
+    /// `field` is the path to a field of a map, and empty for the key itself.
     /// Check [`PastWrite::has_gap_after`] before you undo a write.
     ///
     /// # Errors

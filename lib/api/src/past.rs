@@ -4,7 +4,7 @@ use crate::event::AppliedOp;
 use serde::{Deserialize, Serialize};
 
 /// `GET /v1/past/KEY`: the current values of a key or field, and the last ones that this member has seen
-/// replaced or deleted. Another member may have seen others.
+/// replaced or deleted. For a set, a flag or a counter, its last changes. Another member may have seen others.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Past {
     /// The key.
@@ -22,10 +22,10 @@ pub struct Past {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PastWrite {
     /// The number of a value: 0 for the one that a read returns, and from 1 for the others.
-    /// Absent for a deletion, and for a value beyond a gap, whose distance is unknown.
+    /// Absent for all but `set`, and for a value beyond a gap, whose distance is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub back: Option<u32>,
-    /// `set` with its value, or `del`.
+    /// The operation. One `incr` is the sum of a member's increments within an hour, with the time of the last.
     #[serde(flatten)]
     pub what: AppliedOp,
     /// The writer's name; null if it is unknown, as for a deletion that a state transfer has brought.
@@ -36,7 +36,7 @@ pub struct PastWrite {
     pub current: bool,
     /// Whether the key has, or had, a concurrently written value beside this one.
     pub concurrent: bool,
-    /// Whether a state transfer has ended this value, or has brought this deletion. A transfer brings only
+    /// Whether a state transfer has ended this value, or has brought any other write. A transfer brings only
     /// the result of the writes that this member has missed, so writes after the value may be missing.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub transferred: bool,
@@ -77,7 +77,7 @@ pub struct KeyChangesQuery {
     pub limit: Option<u32>,
 }
 
-/// `GET /v1/past`: the writes to registers, from the current and the earlier values of this member.
+/// `GET /v1/past`: the writes to keys and files, from the current values and the history of this member.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct KeyChanges {
     /// The newest writes, oldest first.
@@ -87,8 +87,6 @@ pub struct KeyChanges {
     pub files: Vec<FileChange>,
     /// The number of older writes that the limit, or the size of a reply, has left out.
     pub more: u64,
-    /// The number of matching counters, sets and flags, whose writes have no time.
-    pub without_history: u64,
     /// As [`Past::recording`].
     pub recording: bool,
     /// Whether the daemon may have dropped earlier values of that time, for their age or their number.

@@ -1,4 +1,5 @@
-//! The past: the values that this member has seen replaced or deleted, for `chinwag history`.
+//! The past, for `chinwag history`: the values that this member has seen replaced or deleted, and the [`edits`]
+//! of sets, flags and counters.
 //!
 //! It is local, and no part of the replicated state. The file `past` has a header, and then checksummed
 //! rows. They are appended and synced in the background, so a crash may lose those of the last second. A value
@@ -7,6 +8,7 @@
 //! writes.
 
 mod arrivals;
+mod edits;
 mod row;
 mod values;
 
@@ -23,7 +25,9 @@ use chinwag_crdt::{Change, RegisterStamp, Replica};
 use chinwag_os::fs::{private_options, replace, sync_dir};
 use chinwag_os::task::spawn_blocking;
 use chinwag_os::{clock, lock};
+use edits::EditKind;
 use row::Successor;
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::ops::Bound;
@@ -82,6 +86,7 @@ struct PastFile {
     path: PathBuf,
     /// The file's size; `None` if it is missing or may end in a torn row, so that it must be rewritten.
     bytes: Option<usize>,
+    /// The number of its values and edits.
     values: usize,
 }
 
@@ -142,17 +147,20 @@ impl Past {
         }
     }
 
-    /// Stores the arrival of `change`, and the values that it has replaced in a user's key.
+    /// Stores the arrival of `change`, and the values that it has replaced or edited in a user's key.
     /// `is_transferred` means that a state transfer has brought the change.
     pub fn record(&self, now: WallTime, change: &Change, is_transferred: bool) {
         self.record_arrival(now, change);
-        if !is_of_register(change)
-            || !self.0.is_recording
-            || ReservedPrefix::of(change.key.as_str()).is_some()
-        {
+        if !self.0.is_recording || ReservedPrefix::of(change.key.as_str()).is_some() {
             return;
         }
-        self.update(|values, on_row| values.record(now, change, is_transferred, on_row));
+        if is_of_register(change) {
+            self.update(|values, on_row| values.record(now, change, is_transferred, on_row));
+        }
+        let edits = EditKind::all_of(change);
+        if !edits.is_empty() {
+            self.update(|values, on_row| values.record_edits(now, change, edits, is_transferred, on_row));
+        }
     }
 
     /// Changes the values, and queues the rows that `change` reports for the file.
@@ -201,6 +209,11 @@ impl Past {
         lock(&self.0.memory).values.writes(key, now, name)
     }
 
+    /// The changes of the set, the flag or the counter at `key`, newest first.
+    pub fn edits(&self, key: &Key, now: WallTime, name: impl Fn(&NodeId) -> String) -> Vec<TimedWrite> {
+        lock(&self.0.memory).values.edits().writes(key, now, name)
+    }
+
     /// Whether the register with this stamp has directly followed the newest earlier value of `key`.
     pub fn is_followed_by(&self, key: &Key, stamp: RegisterStamp) -> bool {
         lock(&self.0.memory).values.successor(key) == Some(Successor::Register(stamp))
@@ -211,9 +224,11 @@ impl Past {
         lock(&self.0.memory).values.oldest(now)
     }
 
-    /// The first `count` keys and fields from `start` on that have earlier values.
+    /// The first `count` keys and fields from `start` on that have earlier values or edits.
     pub fn keys(&self, start: Bound<&Key>, count: usize) -> Vec<Key> {
-        lock(&self.0.memory).values.keys(start).take(count).cloned().collect()
+        let values = &lock(&self.0.memory).values;
+        let keys = BTreeSet::from_iter(values.keys(start).take(count).chain(values.edits().keys(start).take(count)));
+        keys.into_iter().take(count).cloned().collect()
     }
 
     /// Whether values that were replaced after `since` may have been dropped, for their age or for room.
@@ -287,7 +302,7 @@ impl Past {
         let mut file = lock(&self.0.file);
         let mut memory = lock(&self.0.memory);
         memory.values.expire(now);
-        let values = memory.values.all().count();
+        let values = memory.values.count();
         drop(memory);
         let Some(file) = file.as_mut() else { return };
         if file.values != values
@@ -307,8 +322,7 @@ impl Past {
     fn rewrite(&self, file: &mut PastFile) -> io::Result<()> {
         let mut memory = lock(&self.0.memory);
         memory.unsaved = UnsavedRows::default();
-        let values = memory.values.all().cloned();
-        let mut rows = Vec::from_iter(values.map(|(value, successor)| PastRow::Value(value, successor)));
+        let mut rows = Vec::from_iter(memory.values.rows());
         rows.extend(memory.covered.map(PastRow::Covered));
         drop(memory);
         file.replace(&rows)
@@ -329,7 +343,7 @@ impl PastFile {
         let Some(mut rest) = bytes.strip_prefix(HEADER) else { return };
         while let Some((row, len)) = row_at(rest) {
             match row {
-                PastRow::Value(..) => self.values += 1,
+                PastRow::Value(..) | PastRow::Edit(_) => self.values += 1,
                 PastRow::Covered(digest) => memory.covered = Some(digest),
                 PastRow::Successor(..) | PastRow::SkippedWrites => {}
             }
@@ -346,8 +360,8 @@ impl PastFile {
         let grown = grown.ok_or(ErrorKind::FileTooLarge)?;
         let mut file = private_options().append(true).open(&self.path)?;
         file.write_all(&encoded)?;
-        // Writes of new keys and of counters cause no fsync here. Without this row, a start only adds gaps.
-        if !matches!(rows, [PastRow::Covered(_)]) {
+        // Only overwritten values cause an fsync here, because no undo depends on the other rows.
+        if !rows.iter().all(|row| matches!(row, PastRow::Covered(_) | PastRow::Edit(_))) {
             file.sync_data()?;
         }
         self.bytes = Some(grown);
@@ -399,7 +413,7 @@ fn encode(rows: &[PastRow]) -> Vec<u8> {
 }
 
 fn count_values(rows: &[PastRow]) -> usize {
-    rows.iter().filter(|row| matches!(row, PastRow::Value(..))).count()
+    rows.iter().filter(|row| matches!(row, PastRow::Value(..) | PastRow::Edit(_))).count()
 }
 
 #[cfg(test)]

@@ -53,7 +53,7 @@ async fn each_member_prints_an_overwritten_value_also_after_a_restart() {
 }
 
 #[tokio::test]
-async fn fields_have_a_past_and_other_types_and_leases_have_none() {
+async fn fields_and_counters_have_a_past_and_leases_have_none() {
     let env = TestEnv::new();
     let _ada = env.overlay(["ada"]).await;
     for line in [
@@ -77,9 +77,8 @@ async fn fields_have_a_past_and_other_types_and_leases_have_none() {
         $ chinwag get user --field city --back 2
         Oslo
         $ chinwag history visits
-        ! error: visits is a counter
-        ! counters and sets have no history, and a map has one for each field
-        ? 4
+        BACK WRITTEN ORIGIN OP VALUE
+        – [..] ada incr +1 to 1
         $ chinwag history lock
         BACK WRITTEN ORIGIN OP VALUE
         0 [..] ada set "three"

@@ -24,11 +24,11 @@ async fn history_keys_and_get_name_the_writers_after_a_restart() {
         [..] ada set cfg/font "mono"
         [..] bob del cfg/font was "mono"
         [..] bob set cfg/user[city] "Oslo"
-        ! Not listed: counters, sets, purged files, and earlier values that expire.
+        ! Not listed: purged files, and earlier values that expire.
         $ chinwag -n ada history --member bob --limit 1
         WHEN WRITER OP KEY VALUE
         [..] bob set cfg/user[city] "Oslo"
-        ! Not listed: 1 older write (see --limit); deletions by an unknown writer; counters, sets, purged files, and earlier values that expire.
+        ! Not listed: 1 older write (see --limit); deletions by an unknown writer; purged files, and earlier values that expire.
         $ chinwag -n ada history a*
         BACK WRITTEN ORIGIN OP VALUE
         [..] ada set "star"
@@ -48,7 +48,6 @@ async fn history_keys_and_get_name_the_writers_after_a_restart() {
 
     let listed = env.run("-n ada keys -l --json").await.exits(0).json();
     assert_eq!(listed["cells"][0]["siblings"][0]["origin"], "ada");
-    assert_eq!(env.run("-n ada history --json").await.exits(0).json()["without_history"], 1);
 
     for command in ["get cfg/font", "get cfg/font --json", "set a* x --if absent", "set a* x --if value=y"] {
         let error = env.run(&format!("-n ada {command}")).await.err;
@@ -57,6 +56,42 @@ async fn history_keys_and_get_name_the_writers_after_a_restart() {
 
     env.run("-n ada history --member zoe").await.exits(1);
     env.run("-n ada history --clear").await.exits(2);
+}
+
+#[tokio::test]
+async fn history_shows_who_has_removed_an_element_switched_a_flag_and_counted() {
+    let env = TestEnv::new();
+    let [mut ada, _bob] = env.overlay(["ada", "bob"]).await;
+    for (member, line) in [
+        ("ada", "sadd todo milk salt"),
+        ("bob", "srem todo milk"),
+        ("ada", "set dark on --flag"),
+        ("bob", "set dark off --flag"),
+        ("ada", "incr visits"),
+        ("bob", "incr visits 5"),
+    ] {
+        env.run(&format!("-n {member} {line} --wait all")).await.exits(0);
+    }
+    ada.shut_down().await;
+    ada.restart().await;
+
+    let session = r#"
+        $ chinwag -n ada history --since yesterday
+        WHEN WRITER OP KEY VALUE
+        [..] ada sadd todo "milk"
+        [..] ada sadd todo "salt"
+        [..] bob srem todo "milk"
+        [..] ada enable dark
+        [..] bob disable dark
+        [..] ada incr visits +1 to 1
+        [..] bob incr visits +5 to 6
+        ! Not listed: purged files, and earlier values that expire.
+        $ chinwag -n ada history todo
+        BACK WRITTEN ORIGIN OP VALUE
+        – [..] bob srem "milk"
+        – [..] ada sadd "salt"
+        – [..] ada sadd "milk""#;
+    assert_transcript(&env, session).await;
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use crate::render::text::{self, Align, UNKNOWN};
 use crate::render::time::{day_and_time, timestamp};
 use crate::render::value::{fit_row, key_path};
 use chinwag_api::columns;
-use chinwag_api::{FileChange, KeyChange, KeyChanges, PastWrite, human};
+use chinwag_api::{AppliedOp, FileChange, KeyChange, KeyChanges, PastWrite, human};
 use chinwag_base::key::printable;
 use std::io;
 
@@ -97,9 +97,11 @@ fn file_row(change: &FileChange) -> Row {
     Row { at_unix_ms: change.at_unix_ms, cells, value, note: String::new() }
 }
 
-/// The time of a write. Of one without a writer, only the time of its arrival is known.
+/// The time of a write. Of one without a writer, only the time of its arrival is known. A state transfer dates
+/// only the values of registers.
 pub(super) fn written(write: &PastWrite, format: fn(u64) -> String) -> String {
-    format!("{}{}", if write.origin.is_none() { "before " } else { "" }, format(write.at_unix_ms))
+    let is_undated = write.origin.is_none() || write.transferred && !matches!(write.what, AppliedOp::Set { .. });
+    format!("{}{}", if is_undated { "before " } else { "" }, format(write.at_unix_ms))
 }
 
 fn writer(write: &PastWrite) -> String {
@@ -107,7 +109,10 @@ fn writer(write: &PastWrite) -> String {
 }
 
 fn value(write: &PastWrite) -> String {
-    write.what.value().map(ToString::to_string).unwrap_or_default()
+    match &write.what {
+        AppliedOp::Incr { by, count } => format!("{:+} to {}", by.0, count.0),
+        what => what.value().map(ToString::to_string).unwrap_or_default(),
+    }
 }
 
 fn note(write: &PastWrite) -> String {
@@ -116,10 +121,10 @@ fn note(write: &PastWrite) -> String {
         (false, true) => "  (was in conflict)",
         (_, false) => "",
     };
-    let transfer = match (write.transferred, write.what.value()) {
+    let transfer = match (write.transferred, &write.what) {
         (false, _) => "",
-        (true, Some(_)) => "  (until a state transfer)",
-        (true, None) => "  (found by a state transfer)",
+        (true, AppliedOp::Set { .. }) => "  (until a state transfer)",
+        (true, _) => "  (found by a state transfer)",
     };
     format!("{conflict}{transfer}")
 }

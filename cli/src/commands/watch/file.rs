@@ -11,7 +11,7 @@ use crate::context::Context;
 use crate::destination::{ValueFile, write_failure};
 use crate::exit::Abort;
 use chinwag_api::past::CHANGES_MAX;
-use chinwag_api::{Cell, CellQuery, CellsQuery, Client, Content, Failure, KeyChangesQuery, Kind, Pattern};
+use chinwag_api::{AppliedOp, Cell, CellQuery, CellsQuery, Client, Content, Failure, KeyChangesQuery, Kind, Pattern};
 use chinwag_base::key::printable;
 use std::collections::{BTreeSet, HashSet};
 use std::path::{Path, PathBuf};
@@ -173,10 +173,8 @@ impl Source {
         match self {
             Source::Key(key) => {
                 let Ok(past) = client.past(key, &[]).await else { return false };
-                past.writes
-                    .iter()
-                    .filter_map(|write| write.what.value())
-                    .any(|value| value.as_bytes() == content)
+                let is_it = |what: &AppliedOp| matches!(what, AppliedOp::Set { value } if value.as_bytes() == content);
+                past.writes.iter().any(|write| is_it(&write.what))
             }
             Source::Document { pattern, layout } => {
                 let limit = Some(CHANGES_MAX);
@@ -187,7 +185,9 @@ impl Source {
                 let prefix = document::prefix_of(pattern.as_deref());
                 let mut known = wanted.content.clone();
                 for change in history.changes.iter().filter(|change| change.field.is_empty()) {
-                    let Some(value) = change.write.what.value().or(change.was.as_ref()) else { continue };
+                    let ((AppliedOp::Set { value }, _) | (_, Some(value))) = (&change.write.what, &change.was) else {
+                        continue;
+                    };
                     let register = Content::Register { value: value.clone(), siblings: Vec::new() };
                     let document = layout.render(&[Cell::new(&change.key, register)], &prefix);
                     known.extend(document.map(|document| document.text).unwrap_or_default().into_bytes());

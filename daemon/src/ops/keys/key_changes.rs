@@ -13,7 +13,7 @@ use crate::roster::Names;
 use chinwag_api::cell::CELLS_PAGE_BYTES_MAX;
 use chinwag_api::past::CHANGES_MAX;
 use chinwag_api::{Failure, FileChange, KeyChange, KeyChanges, KeyChangesQuery, Pattern};
-use chinwag_base::limits::{PAST_VALUES_MAX, QUERY_STEP_VALUES_MAX};
+use chinwag_base::limits::{PAST_EDITS_MAX, PAST_VALUES_MAX, QUERY_STEP_VALUES_MAX};
 use chinwag_base::{FileName, Key, NodeId, WallTime};
 use chinwag_crdt::{Hlc, KeyContent};
 use chinwag_node::Node;
@@ -59,7 +59,6 @@ pub(crate) async fn list(state: &State, query: KeyChangesQuery) -> Result<KeyCha
         changes,
         files,
         more,
-        without_history: selection.without_history,
         recording: state.config().past,
         cut: selection.is_cut || engine.past().may_be_cut(since, clock::wall()),
     })
@@ -81,16 +80,29 @@ async fn scan_earlier_values(
         let past = engine.past().clone();
         let mut keys = past.keys(start.as_ref(), QUERY_STEP_VALUES_MAX / PAST_VALUES_MAX);
         keys.retain(|key| is_in_range(pattern, key));
-        let Some(last) = keys.last() else { return Ok(selection) };
-        start = Bound::Excluded(last.clone());
-        keys.retain(|key| pattern.matches(key.root_str()));
+        if keys.is_empty() {
+            return Ok(selection);
+        }
+        let pattern = pattern.clone();
         let step = engine.query(move |_, names, _| {
+            let mut writes = 0;
+            let mut next = Bound::Unbounded;
             for key in keys {
-                selection.add_earlier(&key, &past.timed_writes(&key, clock::wall(), |id| names.label(id)));
+                if pattern.matches(key.root_str()) {
+                    let earlier = past.timed_writes(&key, clock::wall(), |id| names.label(id));
+                    let edits = past.edits(&key, clock::wall(), |id| names.label(id));
+                    selection.add_earlier(&key, &earlier);
+                    selection.add_edits(&key, &edits);
+                    writes += earlier.len() + edits.len();
+                }
+                next = Bound::Excluded(key);
+                if writes >= QUERY_STEP_VALUES_MAX {
+                    break;
+                }
             }
-            selection
+            (selection, next)
         });
-        selection = step.await?;
+        (selection, start) = step.await?;
         yield_now().await;
     }
 }
@@ -164,7 +176,6 @@ struct Selection {
     /// The newest write that didn't fit. Older ones stay out too, so that the list has no holes.
     dropped: Recency,
     matches: u64,
-    without_history: u64,
     is_cut: bool,
 }
 
@@ -180,11 +191,21 @@ struct Recency {
 impl Selection {
     fn add_earlier(&mut self, key: &Key, writes: &[TimedWrite]) {
         let mut values = writes.iter().filter(|timed| timed.write.what.value().is_some());
-        if let Some(oldest) = values.nth(PAST_VALUES_MAX - 1) {
+        self.check_oldest(values.nth(PAST_VALUES_MAX - 1));
+        self.add(key, writes);
+    }
+
+    fn add_edits(&mut self, key: &Key, edits: &[TimedWrite]) {
+        self.check_oldest(edits.get(PAST_EDITS_MAX - 1));
+        edits.chunks(1).rev().for_each(|edit| self.add(key, edit));
+    }
+
+    /// Notes whether writes before the `oldest` one of a full history would have been listed.
+    fn check_oldest(&mut self, oldest: Option<&TimedWrite>) {
+        if let Some(oldest) = oldest {
             let arrived_unix_ms = self.arrival_of_older_write(oldest.hlc, oldest.writer);
             self.is_cut |= arrived_unix_ms.unwrap_or(oldest.hlc.millis()) >= self.since_unix_ms;
         }
-        self.add(key, writes);
     }
 
     fn add_current(&mut self, key: &Key, content: &KeyContent, names: &Names) {
@@ -204,7 +225,8 @@ impl Selection {
                     self.add_current(&field, content, names);
                 }
             }
-            KeyContent::Counter { .. } | KeyContent::Set(_) | KeyContent::Flag => self.without_history += 1,
+            // Their edits are in the past.
+            KeyContent::Counter { .. } | KeyContent::Set(_) | KeyContent::Flag => {}
         }
     }
 

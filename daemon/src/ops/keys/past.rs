@@ -16,11 +16,12 @@ use std::ops::Bound;
 
 /// The fields that the error for a map suggests.
 const SUGGESTED_FIELDS_MAX: usize = 5;
+const NOT_RECORDING: &str = "this member keeps no earlier values, because its setting `past` is off";
 
-/// Lists the current and the earlier values of a key or field.
+/// Lists the current and the earlier values of a key or field, and its edits.
 ///
 /// # Errors
-/// `no_such_key` or `wrong_kind` if it has neither.
+/// `no_such_key` or `wrong_kind` if it has none of these.
 pub(crate) async fn list(state: &State, key: &str, field: &[String]) -> Result<Past, Failure> {
     let engine = state.read_engine().await?;
     let key = parse_field(key, field)?;
@@ -42,7 +43,8 @@ pub(crate) async fn list(state: &State, key: &str, field: &[String]) -> Result<P
         }
         writes.extend(earlier.into_iter().map(|timed| timed.write));
 
-        if writes.is_empty() {
+        let edits = past.edits(&key, clock::wall(), |id| names.label(id));
+        if writes.is_empty() && edits.is_empty() {
             // The fields of a key sort directly after it.
             let mut fields = past.keys(Bound::Excluded(&key), SUGGESTED_FIELDS_MAX);
             fields.retain(|field| field.is_beneath(&key));
@@ -53,6 +55,14 @@ pub(crate) async fn list(state: &State, key: &str, field: &[String]) -> Result<P
         let values = before_gap.filter(|write| write.what.value().is_some());
         for (write, back) in values.zip(u32::from(current.is_empty())..) {
             write.back = Some(back);
+        }
+        // A key that has changed its type has both. Values and edits each keep their own order.
+        let mut position = current.len();
+        for edit in edits {
+            let newer = writes[position..].iter().take_while(|write| write.at_unix_ms > edit.write.at_unix_ms);
+            position += newer.count();
+            writes.insert(position, edit.write);
+            position += 1;
         }
         let field = key.fields().map(str::to_owned).collect();
         Ok(Past { key: key.root_str().to_owned(), field, writes, recording })
@@ -89,10 +99,14 @@ fn siblings(content: &KeyContent) -> &[Sibling] {
 fn no_values_failure(key: &Key, content: Option<&KeyContent>, fields: &[Key], is_recording: bool) -> Failure {
     let failure = match content.and_then(KeyContent::kind) {
         Some(kind) => Failure::new(Kind::WrongKind, format!("{key} is a {}", kind.as_str()))
-            .because("counters and sets have no history, and a map has one for each field"),
+            .because(match (is_recording, kind) {
+                (false, _) => NOT_RECORDING,
+                (true, chinwag_crdt::Kind::Map) => "a map has a history for each field",
+                (true, _) => "this member has recorded no change of it; another member may have",
+            }),
         None => Failure::new(Kind::NoSuchKey, format!("no such key: {key}")).because(
             match (is_recording, fields) {
-                (false, _) => "this member keeps no earlier values, because its setting `past` is off",
+                (false, _) => NOT_RECORDING,
                 (true, []) => "this member has no earlier value of it either; another member may have one",
                 (true, _) => "its fields have earlier values",
             },

@@ -12,6 +12,7 @@
 //! 5. if the key is deleted, after each transfer, and at a start whose replica has writes that the file hasn't
 //!    seen. An empty register doesn't show whether it was written and deleted again.
 
+use super::edits::Edit;
 use super::values::PastValue;
 use chinwag_base::{Digest, Key};
 use chinwag_crdt::RegisterStamp;
@@ -43,6 +44,8 @@ pub(crate) enum PastRow {
     SkippedWrites,
     /// The rows so far cover all writes of the replica's clock with this digest.
     Covered(Digest),
+    /// The newest edit of its key.
+    Edit(Edit),
 }
 
 impl PastRow {
@@ -50,6 +53,7 @@ impl PastRow {
     pub(super) fn bytes(&self) -> usize {
         match self {
             PastRow::Value(value, _) => value.bytes(),
+            PastRow::Edit(edit) => edit.bytes(),
             PastRow::Successor(key, _) => ROW_OVERHEAD_BYTES + key.as_str().len(),
             PastRow::SkippedWrites | PastRow::Covered(_) => ROW_OVERHEAD_BYTES,
         }

@@ -403,3 +403,82 @@ fn a_file_that_is_cut_anywhere_shows_no_wrong_value_before_a_gap() {
         assert_eq!(is_whole, at == intact.len());
     }
 }
+
+/// The edits of `key`, oldest first.
+fn edits(member: &Member, key: &str) -> Vec<String> {
+    let describe = |timed: TimedWrite| match timed.write.what {
+        chinwag_api::AppliedOp::Incr { by, count } => format!("incr {} to {}", by.0, count.0),
+        what => format!("{what}{}", what.value().map_or(String::new(), |value| format!(" {value}"))),
+    };
+    member.past.edits(&key.parse().unwrap(), member.now, NodeId::short).into_iter().rev().map(describe).collect()
+}
+
+fn add(key: &str, element: &str) -> Op {
+    Op::Add { key: key.parse().unwrap(), element: Value::new(element.as_bytes()).unwrap() }
+}
+
+fn increment(key: &str, by: i64) -> Op {
+    Op::Increment { key: key.parse().unwrap(), by }
+}
+
+#[test]
+fn each_element_and_each_switch_is_an_edit_unless_it_has_a_lease() {
+    let mut member = Member::new();
+    let remove = |element: &str| Op::Remove {
+        key: "todo".parse().unwrap(),
+        element: Value::new(element.as_bytes()).unwrap(),
+    };
+    for element in ["milk", "salt", "tea", "tea"] {
+        member.write(add("todo", element));
+    }
+    member.write(Op::Leased { term: LeaseDuration::Ms(3_600_000), op: Box::new(add("todo", "secret")) });
+    member.write(remove("secret"));
+    member.write(remove("milk"));
+    member.del("todo");
+    member.write(Op::Enable { key: "dark".parse().unwrap() });
+    member.del("dark");
+
+    member.past.close();
+    member.restart_after_crash();
+    assert_eq!(
+        edits(&member, "todo").join(", "),
+        r#"sadd "milk", sadd "salt", sadd "tea", srem "milk", srem "salt", srem "tea""#
+    );
+    assert_eq!(edits(&member, "dark"), ["enable", "disable"]);
+    assert_eq!(member.past.clear(&"todo".parse().unwrap()).unwrap(), 6);
+    assert!(!String::from_utf8_lossy(&file(&member.dir)).contains("milk"));
+}
+
+#[test]
+fn the_increments_of_an_hour_are_one_edit_until_a_reset() {
+    let mut member = Member::new();
+    for hour in 0..2 {
+        member.now = NOON.plus_ms(hour * 3_600_000);
+        (0..50).for_each(|_| member.write(increment("visits", 2)));
+    }
+    member.del("visits");
+    member.write(increment("visits", -1));
+    for _ in ["before a restart", "after it"] {
+        assert_eq!(edits(&member, "visits"), ["incr 100 to 100", "incr 100 to 200", "del", "incr -1 to -1"]);
+        member.past.close();
+        member.restart_after_crash();
+    }
+}
+
+#[test]
+fn a_busy_counter_and_a_busy_set_displace_no_value_of_another_key() {
+    let mut member = Member::new();
+    member.set("notes", "first");
+    member.set("notes", "second");
+    let padding = " ".repeat(VALUE_BYTES_MAX / 2);
+    for n in 0..400 {
+        member.now = NOON.plus_ms(n * 3_600_000);
+        member.write(increment("visits", 1));
+        let element = Value::new(format!("{n}{padding}").as_bytes()).unwrap();
+        let change = Change::new(format!("set{}", n % 4).parse().unwrap(), ChangeKind::Added { element });
+        member.past.record(member.now, &change, false);
+    }
+    assert_eq!(member.history("notes"), "first");
+    assert!(member.past.may_be_cut(NOON, member.now));
+    assert!(lock(&member.past.0.memory).values.bytes() <= PAST_BYTES_MAX);
+}

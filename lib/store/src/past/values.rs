@@ -6,8 +6,9 @@
 //! second, if that is higher. So busy keys and bulk writes displace their own values before that of a single
 //! overwritten key. Once half of the room is in use, a value above [`CROWDED_RANK_MAX`] isn't stored at all.
 //!
-//! The numbered rules for gaps are in [`super::row`].
+//! The same holds for the [edits](super::edits) of sets, flags and counters. The numbered rules for gaps are in [`super::row`].
 
+use super::edits::{Edit, EditKind, Edits};
 use super::row::{PastRow, Successor};
 use chinwag_api::{AppliedOp, PastWrite};
 use chinwag_base::limits::{PAST_BYTES_MAX, PAST_TTL_MS, PAST_VALUES_MAX};
@@ -54,15 +55,25 @@ impl PastValue {
         PastRow::Value(self, successor)
     }
 
-    /// A value from the future has expired too, because it was recorded with a wrong clock.
     fn has_expired(&self, now: WallTime) -> bool {
-        now.unix_ms().abs_diff(self.replaced.unix_ms()) > PAST_TTL_MS
+        has_expired(self.replaced, now)
     }
 
-    /// The lowest order is the last to be dropped.
-    fn order(&self, newer_values: usize) -> (usize, Reverse<WallTime>) {
-        (newer_values.max(self.earlier_keys as usize), Reverse(self.replaced))
+    fn order(&self, newer_values: usize) -> Order {
+        order(newer_values, self.earlier_keys, self.replaced)
     }
+}
+
+/// The rank and the age of a value or an edit. The lowest order is the last to be dropped.
+pub(super) type Order = (usize, Reverse<WallTime>);
+
+pub(super) fn order(newer: usize, earlier_keys: u32, recorded: WallTime) -> Order {
+    (newer.max(earlier_keys as usize), Reverse(recorded))
+}
+
+/// A record from the future has expired too, because it was made with a wrong clock.
+pub(super) fn has_expired(recorded: WallTime, now: WallTime) -> bool {
+    now.unix_ms().abs_diff(recorded.unix_ms()) > PAST_TTL_MS
 }
 
 /// A write, with the timestamp that orders it among the writes to other keys.
@@ -77,7 +88,9 @@ pub struct TimedWrite {
 pub(super) struct PastValues {
     /// The values of each key, newest first.
     keys: BTreeMap<Key, Vec<(PastValue, Successor)>>,
+    /// The memory for those values.
     bytes: usize,
+    edits: Edits,
     /// The second of the last overwrite, and the number of keys that were overwritten in it.
     second: u64,
     keys_in_second: u32,
@@ -136,6 +149,24 @@ impl PastValues {
         self.set_successor(&change.key, successor, on_row);
     }
 
+    /// Stores the edits that `change` has made.
+    pub(super) fn record_edits(
+        &mut self,
+        now: WallTime,
+        change: &Change,
+        edits: Vec<EditKind>,
+        is_transferred: bool,
+        on_row: &mut dyn FnMut(&PastRow),
+    ) {
+        let earlier_keys = self.count_overwrite(&change.key, now);
+        if earlier_keys > CROWDED_RANK_MAX && self.is_crowded() {
+            return;
+        }
+        for what in edits {
+            self.add(PastRow::Edit(Edit::new(now, change, what, is_transferred, earlier_keys)), on_row);
+        }
+    }
+
     /// Changes the successor of the newest value of `key`, if there is one. A gap never closes.
     pub(super) fn set_successor(&mut self, key: &Key, new: Successor, on_row: &mut dyn FnMut(&PastRow)) {
         if self.successor(key).is_some_and(|old| old != new && old != Successor::Gap) {
@@ -186,6 +217,10 @@ impl PastValues {
                 }
             }
             PastRow::Covered(_) => {}
+            PastRow::Edit(edit) => self.edits.insert(edit),
+        }
+        if self.bytes() > PAST_BYTES_MAX {
+            self.make_room();
         }
     }
 
@@ -196,8 +231,11 @@ impl PastValues {
             self.second = second_of(now);
             self.keys_in_second = 0;
         }
-        match self.keys.get(key).and_then(|values| values.first()) {
-            Some((newest, _)) if second_of(newest.replaced) == self.second => newest.earlier_keys,
+        let value = self.keys.get(key).and_then(|values| values.first());
+        let value = value.map(|(value, _)| (value.replaced, value.earlier_keys));
+        let edit = self.edits.newest(key).map(|edit| (edit.recorded(), edit.earlier_keys()));
+        match value.max(edit) {
+            Some((recorded, earlier_keys)) if second_of(recorded) == self.second => earlier_keys,
             _ => {
                 self.keys_in_second = self.keys_in_second.saturating_add(1);
                 self.keys_in_second - 1
@@ -205,9 +243,9 @@ impl PastValues {
         }
     }
 
-    /// The memory that the values take, which is more than their rows take in the file.
+    /// The memory that the values and the edits take, which is more than their rows take in the file.
     pub(super) fn bytes(&self) -> usize {
-        self.bytes
+        self.bytes + self.edits.bytes()
     }
 
     /// Adds a value as the newest of its key.
@@ -219,9 +257,6 @@ impl PastValues {
         }
         values.reserve_exact(1);
         values.insert(0, (value, successor));
-        if self.bytes > PAST_BYTES_MAX {
-            self.make_room();
-        }
     }
 
     /// Frees a quarter of the room at once, so that a bulk write rarely pays for the sort.
@@ -229,6 +264,7 @@ impl PastValues {
         let values = self.keys.values().flat_map(|values| values.iter().enumerate());
         let mut orders: Vec<_> =
             values.map(|(newer, (value, _))| (value.order(newer), value.bytes())).collect();
+        orders.extend(self.edits.all().map(|(newer, edit)| (edit.order(newer), edit.bytes())));
         orders.sort_unstable();
         let mut kept_bytes = 0;
         let first_dropped = orders.into_iter().find(|(_, bytes)| {
@@ -237,6 +273,7 @@ impl PastValues {
         });
         if let Some((first_dropped, _)) = first_dropped {
             self.retain(|newer, value| value.order(newer) < first_dropped);
+            self.edits.retain(|newer, edit| edit.order(newer) < first_dropped);
         }
     }
 
@@ -269,16 +306,29 @@ impl PastValues {
 
     pub(super) fn expire(&mut self, now: WallTime) {
         self.retain(|_, value| !value.has_expired(now));
+        self.edits.retain(|_, edit| !has_expired(edit.recorded(), now));
     }
 
-    /// Drops the values of `key` and of its fields, and returns their number.
+    /// Drops the values and the edits of `key` and of its fields, and returns their number.
     pub(super) fn clear(&mut self, key: &Key) -> u64 {
-        self.retain(|_, value| value.key != *key && !value.key.is_beneath(key))
+        let is_other = |other: &Key| other != key && !other.is_beneath(key);
+        self.retain(|_, value| is_other(&value.key)) + self.edits.retain(|_, edit| is_other(edit.key()))
     }
 
-    /// All values, in an order in which [`PastValues::apply`] restores them.
-    pub(super) fn all(&self) -> impl Iterator<Item = &(PastValue, Successor)> {
-        self.keys.values().flat_map(|values| values.iter().rev())
+    /// All values and edits, in an order in which [`PastValues::apply`] restores them.
+    pub(super) fn rows(&self) -> impl Iterator<Item = PastRow> {
+        let values = self.keys.values().flat_map(|values| values.iter().rev());
+        let values = values.map(|(value, successor)| PastRow::Value(value.clone(), *successor));
+        values.chain(self.edits.all().map(|(_, edit)| PastRow::Edit(edit.clone())))
+    }
+
+    /// The number of all values and edits.
+    pub(super) fn count(&self) -> usize {
+        self.keys.values().map(Vec::len).sum::<usize>() + self.edits.all().count()
+    }
+
+    pub(super) fn edits(&self) -> &Edits {
+        &self.edits
     }
 
     /// The values of `key` and their deletions, newest first, and without their numbers.
@@ -326,12 +376,13 @@ impl PastValues {
 
     /// When the oldest value that is still shown has ended.
     pub(super) fn oldest(&self, now: WallTime) -> Option<WallTime> {
-        self.all().filter(|(value, _)| !value.has_expired(now)).map(|(value, _)| value.replaced).min()
+        let values = self.keys.values().flatten().map(|(value, _)| value);
+        values.filter(|value| !value.has_expired(now)).map(|value| value.replaced).min()
     }
 
     /// Whether values may have been dropped to make room.
     pub(super) fn is_crowded(&self) -> bool {
-        self.bytes > PAST_BYTES_MAX / 2
+        self.bytes() > PAST_BYTES_MAX / 2
     }
 }
 
