@@ -165,6 +165,8 @@ pub enum DialFailure {
     Denied(String),
     /// The peer answered, and has no capacity for a connection now.
     Busy,
+    /// The connection broke during the handshake. The peer's process is ending, or it is busy.
+    Reset,
     /// Another node answered at the peer's address, which the router may have given to another machine.
     WrongPeer,
     /// Anything else: no address, no route, our own limit.

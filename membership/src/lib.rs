@@ -137,7 +137,7 @@ mod timers;
 mod view;
 
 pub use config::{Config, Identity, Profile};
-pub use connect::connections::Route;
+pub use connect::connections::{BACKLOG_TIME, Route};
 pub use detector::isolation::Isolation;
 pub use detector::phi::SilenceSummary;
 pub use event::Event;

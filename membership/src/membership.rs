@@ -146,6 +146,7 @@ impl Core for Membership {
             Input::FrameReceived { peer } if cx.connections().is_server(&peer) => {
                 self.relays.on_frame(cx, peer)
             }
+            Input::FrameReceived { peer } if cx.connections().may_have_waited(&peer, now) => {}
             Input::FrameReceived { peer } => self.on_frame(peer),
             Input::Relays(addresses) => self.relays.set_servers(cx, addresses),
             Input::Tickets(tickets) => self.relays.set_tickets(cx, tickets),

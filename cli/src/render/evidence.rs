@@ -194,6 +194,7 @@ pub(crate) fn describe_evidence(what: &EvidenceKind) -> String {
             "timed_out" => "its address does not answer".into(),
             "denied" => "refused to admit this daemon".into(),
             "busy" => "had no capacity for a connection".into(),
+            "reset" => "a new connection broke at once".into(),
             "wrong_peer" => "another daemon answers at its address".into(),
             _ => "could not be dialled".into(),
         },

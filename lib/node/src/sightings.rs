@@ -9,13 +9,11 @@
 
 use chinwag_base::{Core, MemberState, Moment, NodeId, WallTime};
 use chinwag_gossip::{Gossip, Input};
-use chinwag_membership::Membership;
+use chinwag_membership::{BACKLOG_TIME, Membership};
 use std::time::Duration;
 
 /// A sighting may be this much too late: a shorter pause doesn't count, nor does a shorter silence of all peers.
 const TOLERANCE: Duration = Duration::from_secs(3);
-/// The time after a pause in which the node reads the frames that have waited for it.
-const BACKLOG_TIME: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(crate) struct Sightings {

@@ -7,6 +7,10 @@
 
 use chinwag_base::{Generation, Moment, NodeId};
 use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The time after a pause in which this node reads the frames that have waited for it.
+pub const BACKLOG_TIME: Duration = Duration::from_secs(1);
 
 /// The path that the frames to a peer take.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,6 +46,8 @@ pub(crate) struct Connections {
     servers: BTreeMap<NodeId, Route>,
     /// Whether the links to those servers are quiet, because this node is metered.
     are_servers_quiet: bool,
+    /// The end of the last pause of this process in which a member may have gone down.
+    resumed_at: Option<Moment>,
 }
 
 impl Connections {
@@ -67,6 +73,17 @@ impl Connections {
     /// Whether the frames of `peer` may have waited in their connection while this machine slept.
     pub(crate) fn is_stale(&self, peer: &NodeId) -> bool {
         self.open.get(peer).is_some_and(|connection| connection.is_stale)
+    }
+
+    pub(crate) fn on_long_pause(&mut self, now: Moment) {
+        self.resumed_at = Some(now);
+    }
+
+    /// Whether a frame of `peer` that arrives `now` may have waited in its connection during a long pause. Suppose
+    /// that ada pings bob while he is paused, and then closes her lid. Her ping is no sign of life when he reads it.
+    pub(crate) fn may_have_waited(&self, peer: &NodeId, now: Moment) -> bool {
+        let Some(resumed_at) = self.resumed_at.filter(|at| now < *at + BACKLOG_TIME) else { return false };
+        self.open.get(peer).is_some_and(|connection| connection.opened < resumed_at)
     }
 
     pub(crate) fn set_quiet(&mut self, peer: NodeId, is_quiet: bool) {

@@ -216,7 +216,9 @@ impl NatTraversal {
 
     pub(crate) fn on_dial_failed(&mut self, cx: &mut Context, view: &View, peer: NodeId, why: &DialFailure) {
         // A peer that denies admission would do so through a relay too.
-        if view.is_alive(&peer) && !matches!(why, DialFailure::Denied(_) | DialFailure::Busy) {
+        if view.is_alive(&peer)
+            && !matches!(why, DialFailure::Denied(_) | DialFailure::Busy | DialFailure::Reset)
+        {
             let traversal = self.traversal(peer);
             if traversal.direct == DirectPath::Untried {
                 traversal.direct = DirectPath::Unreachable;

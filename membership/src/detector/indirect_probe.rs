@@ -148,7 +148,7 @@ impl IndirectProbes {
                 self.finish(cx, subject, ProbeResult::Silent)
             }
             // Local limits and missing routes are no evidence about the peer.
-            DialFailure::Busy | DialFailure::Other => {
+            DialFailure::Busy | DialFailure::Reset | DialFailure::Other => {
                 self.requests.remove(&subject);
                 cx.cancel_timer(Timer::IndirectProbeTimeout(subject));
             }

@@ -177,6 +177,8 @@ impl Membership {
         if stall.is_sleep() {
             self.reconnect_after_sleep();
         } else {
+            let now = cx.now();
+            cx.connections_mut().on_long_pause(now);
             self.dialer.reset_backoffs(cx);
         }
     }

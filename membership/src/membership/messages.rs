@@ -19,7 +19,13 @@ impl Membership {
             return self.cx.refuse_frame(from, "a list exceeds the limit of a frame");
         }
 
-        self.on_frame(from);
+        // A pause makes this node forget its pings, so an ack to a known one hasn't waited.
+        let links = self.detector.links();
+        let is_new_ack =
+            matches!(&message, Message::Ack(ack) if links.ping_sent_at(&from, ack.sequence).is_some());
+        if is_new_ack || !self.cx.connections().may_have_waited(&from, self.cx.now()) {
+            self.on_frame(from);
+        }
 
         let Membership { cx, view, .. } = self;
         match message {
@@ -131,12 +137,21 @@ impl Membership {
 
     /// Merges updates into the view, and requests the unknown records that they refer to.
     fn merge_updates(&mut self, from: NodeId, updates: Vec<Update>) {
+        let may_have_waited = self.cx.connections().may_have_waited(&from, self.cx.now());
         let mut missing = Vec::new();
-        for update in updates {
+        for mut update in updates {
             let Membership { cx, view, .. } = self;
             let id = update.id();
             if cx.config().ignores_unknown_members && !view.contains(&id) {
                 continue;
+            }
+            // The sender has vouched for the member long ago. Its record still counts.
+            if may_have_waited && id != cx.me() {
+                match update {
+                    Update::Record(record) => update = Update::Offline { record, offline_s: 0 },
+                    Update::Version(_) => continue,
+                    Update::Claim(_) | Update::Offline { .. } => {}
+                }
             }
             self.broadcasts.on_received(view, &update);
             let needs_record = if id == cx.me() {

@@ -148,6 +148,31 @@ fn a_frame_that_has_waited_during_a_sleep_is_no_sign_of_life() {
 }
 
 #[test]
+fn a_frame_that_has_waited_during_a_pause_is_no_sign_of_life() {
+    const GONE: usize = 3;
+    let mut network = Network::converged(Profile::Lan, 1, 4, s(10));
+    network.kill(GONE);
+    network.run(s(10));
+    network.pause(SLEEPER);
+    network.partition(&[SLEEPER], &[GONE]);
+    network.restart(GONE, GONE);
+    network.run(s(2));
+    for n in [SERVER, EARLY, GONE] {
+        network.unplug(n);
+    }
+    network.run(s(20));
+
+    network.events.clear();
+    network.resume(SLEEPER);
+    network.run(ms(500));
+    for other in [SERVER, EARLY] {
+        assert!(network.belief(SLEEPER, other).unwrap().heard.is_none_or(|heard| heard >= s(20)));
+    }
+    network.run(s(20));
+    assert!(!was_reported_alive(&network, SLEEPER, GONE));
+}
+
+#[test]
 fn two_laptops_that_meet_first_still_learn_the_age_of_an_absence_from_the_server() {
     const GONE: usize = 3;
     let mut network = Network::converged(Profile::Lan, 1, 4, s(10));

@@ -14,9 +14,7 @@ use chinwag_membership::{DisconnectCause, Input as Membership, Record, Route};
 use chinwag_net::dns::{self, LOOKUP_TIMEOUT};
 use chinwag_net::kad::Contacts;
 use chinwag_net::nat::{ExternalAddresses, Mapper};
-use chinwag_net::transport::{
-    DialFailure, DisconnectReason, Host, Inbox, NetEvent, Network, Path, SendError,
-};
+use chinwag_net::transport::{DialFailure, DisconnectReason, Inbox, NetEvent, Network, Path, SendError};
 use chinwag_node::{Input, Node};
 use chinwag_os::task::spawn_detached;
 use chinwag_os::{clock, lock};
@@ -148,10 +146,7 @@ impl Connections {
                 let route = self.on_path(peer, path, node.is_connected_relay(&peer));
                 return vec![route, Input::ConnectionReplaced { peer }];
             }
-            NetEvent::Moved { lost, gained } => {
-                let no_route = Host::lacks_route(node.membership().peer_addresses());
-                let [lost, gained] = [lost, gained].map(|ips| ips.iter().map(ToString::to_string).collect());
-                events.emit(LogEvent::NetworkChanged { lost, gained, no_route });
+            NetEvent::Moved { .. } => {
                 if let Some(mapper) = &self.mapper {
                     mapper.on_moved();
                 }
@@ -440,7 +435,7 @@ fn dial_failure(why: DialFailure) -> chinwag_membership::DialFailure {
         DialFailure::Denied(reason) if reason.is_temporary() => To::Busy,
         DialFailure::Denied(_) | DialFailure::Evicted(_) => To::Denied(why.to_string()),
         // A live peer also resets when its handshake queue is full, so only the next dial can show a crash.
-        DialFailure::Reset => To::Busy,
+        DialFailure::Reset => To::Reset,
         DialFailure::WrongPeer(_) => To::WrongPeer,
         DialFailure::NoAddress | DialFailure::Unresolved(_) | DialFailure::Other(_) => To::Other,
     }
