@@ -10,6 +10,7 @@ pub(crate) mod blob_store;
 mod command;
 mod deferred;
 mod driver;
+pub(crate) mod file_copies;
 pub(crate) mod gauges;
 pub(crate) mod health;
 mod hidden_files;
@@ -53,6 +54,7 @@ use chinwag_os::task::spawn_blocking;
 use chinwag_os::{Progress, clock, lock};
 use chinwag_store::{Credentials, Past, Storage};
 use command::{Query, QueryAnswer};
+use file_copies::FileCopies;
 pub(crate) use gauges::Gauges;
 use problem::{Problem, ProblemKind, RESTART_HINT, check_disk_hint};
 use requests::Request;
@@ -89,6 +91,7 @@ pub(crate) struct Engine {
     storage_progress: [Progress; 3],
     past: Past,
     hidden_files: HiddenFiles,
+    file_copies: tokio::sync::Mutex<FileCopies>,
     adopted_pins: Option<tokio::sync::Mutex<BTreeSet<Dot>>>,
     commands: mpsc::Sender<Command>,
     stopped: watch::Receiver<Option<StopReason>>,
@@ -176,6 +179,10 @@ impl Engine {
 
     pub(crate) fn past(&self) -> &Past {
         &self.past
+    }
+
+    pub(crate) fn file_copies(&self) -> &tokio::sync::Mutex<FileCopies> {
+        &self.file_copies
     }
 
     pub(crate) fn hidden_files(&self) -> HiddenFiles {
@@ -475,6 +482,7 @@ impl Engine {
         let _ = self.commands.send(Command::Stop(mode)).await;
         let reason = self.stopped().await;
         self.tasks.shutdown().await;
+        self.file_copies.lock().await.close().await;
         let threads = std::mem::take(&mut *lock(&self.threads));
         let storage = self.storage.clone();
         let mut node = shutdown.node.try_recv().ok();

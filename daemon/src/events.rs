@@ -32,7 +32,7 @@ mod sink;
 mod trace;
 
 pub(crate) use chinwag_api::event::LogEvent;
-pub(crate) use log_line::LogLine;
+pub(crate) use log_line::{LogLine, Subjects};
 pub(crate) use notifications::notifier;
 pub(crate) use reporter::Reporter;
 pub(crate) use sink::EventSink;

@@ -3,6 +3,7 @@
 mod adoption;
 mod discovery;
 mod engine_exit;
+mod file_copies;
 mod health;
 mod hook;
 #[cfg(feature = "mimalloc")]
@@ -51,6 +52,7 @@ pub(crate) fn spawn_all(
     tasks.spawn("adoption", adoption::run(state.clone()));
     tasks.spawn("tickets", tickets::refresh(state.clone()));
     tasks.spawn("reception", reception::run(state.clone()));
+    tasks.spawn("file-copies", file_copies::run(state.clone()));
 
     if let Some(dir) = config.runtime_dir.clone() {
         tasks.spawn("runtime-entry", runtime_dir::publish(state.clone()));

@@ -4,7 +4,7 @@ use crate::scan::Source;
 use crate::{repo_relative_path, repo_root, tree};
 
 /// What `store` may use of `api`: the format of exports, the values that it reports, and sizes as text.
-const ALLOWED_FROM_API: [&str; 10] = [
+const ALLOWED_FROM_API: [&str; 11] = [
     "export",
     "convert",
     "Cell",
@@ -14,6 +14,7 @@ const ALLOWED_FROM_API: [&str; 10] = [
     "CheckedRecords",
     "PastWrite",
     "AppliedOp",
+    "Count",
     "human",
 ];
 

@@ -59,6 +59,7 @@ mod files {
     mod pipes;
     mod repeated_puts;
     mod storing;
+    mod whereabouts;
 }
 
 /// The keys that all members replicate.

@@ -5,9 +5,13 @@ use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::evidence::{conclusion, describe_dated_evidence, last_dial, latest_incident, learned};
 use crate::render::output::{Output, Tone};
+use crate::render::summary::format_unreplicated_files;
 use crate::render::text::{self, Align};
 use chinwag_api::mail::{self, Delivery, Place};
-use chinwag_api::{Diff, EvidenceEntry, EvidenceKind, Exit, Explanation, Member, MemberState, Schema, human};
+use chinwag_api::{
+    Diff, EvidenceEntry, EvidenceKind, Exit, Explanation, Member, MemberState, Schema, UnreplicatedFiles,
+    human,
+};
 use chinwag_base::key::printable;
 use clap::builder::NonEmptyStringValueParser;
 use serde::Serialize;
@@ -48,6 +52,9 @@ struct Explained {
     /// The same for its files.
     #[serde(skip_serializing_if = "Option::is_none")]
     mailed_files: Option<Delivery>,
+    /// As in the daemon's status.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unreplicated_files: Option<UnreplicatedFiles>,
 }
 
 impl Schema for Explained {
@@ -60,11 +67,18 @@ impl ExplainArgs {
         let explanation = client.dial_and_explain(&self.member).await?;
         let sync = sync::compare(&client, &explanation.member).await?;
         // The explanation stands without it.
-        let mail = client.status().await.ok().and_then(|status| status.mail);
+        let status = client.status().await.ok();
+        let (mail, unreplicated_files) =
+            status.map(|it| (it.mail, it.unreplicated_files)).unwrap_or_default();
         let (writes, files) = mail.map(|mail| (mail.writes, mail.files)).unwrap_or_default();
         let of_member = |all: Vec<Delivery>| all.into_iter().find(|it| it.member == explanation.member.name);
-        let explained =
-            Explained { sync, mail: of_member(writes), mailed_files: of_member(files), explanation };
+        let explained = Explained {
+            sync,
+            mail: of_member(writes),
+            mailed_files: of_member(files),
+            unreplicated_files,
+            explanation,
+        };
         if !context.out.json(&explained)? {
             context.out.line(&conclusion(&explained.explanation))?;
             if let Some(last_dial) = last_dial(&explained.explanation) {
@@ -84,6 +98,9 @@ impl ExplainArgs {
                 for place in mail::describe(delivery.iter().filter(|it| it.place != Place::OnDisk)) {
                     context.out.line(&format!("This daemon's {what} {}.", printable(&place)))?;
                 }
+            }
+            if let Some(files) = &explained.unreplicated_files {
+                context.out.line(&format!("{}.", printable(&format_unreplicated_files(files))))?;
             }
             if let Some(diff) = &explained.sync {
                 sync::print(&mut context.out, diff)?;

@@ -10,8 +10,8 @@ use crate::render::value::{key_arguments, key_path};
 use crate::{complete, duration};
 use chinwag_api::past::CHANGES_MAX;
 use chinwag_api::{
-    AppliedOp, Cell, Client, Content, Exit, Failure, KeyChange, KeyChanges, KeyChangesQuery, Kind, Past, Pattern,
-    Sibling,
+    AppliedOp, Cell, Client, Content, Exit, Failure, KeyChange, KeyChanges, KeyChangesQuery, Kind, Past,
+    Pattern, Sibling,
 };
 use chinwag_base::key::printable;
 

@@ -34,7 +34,7 @@ const FOLLOW_PAST_EVENTS: usize = 20;
 /// If no daemon is running, this shows the log that is saved in the data directory.
 ///
 /// With --all, each member gives its warnings and its events about members, keys, files and services. A fact
-/// that several members report has one line, by this machine's clock. A member that is offline is
+/// that several members report has one line, by this machine's clock, and so has a waking. A member that is offline is
 /// named, and without --follow the exit code is then 1.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:

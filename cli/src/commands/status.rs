@@ -1,7 +1,7 @@
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::output::{Output, Tone};
-use crate::render::summary::format_receiving;
+use crate::render::summary::{format_receiving, format_unreplicated_files};
 use crate::render::{text, time};
 use chinwag_api::english::by_number;
 use chinwag_api::status::CONFLICTS_COUNTED_MAX;
@@ -158,15 +158,22 @@ fn state_lines(status: &Status, out: &Output) -> Vec<String> {
     for (reason, hint) in status.no_room.explain(&status.name) {
         lines.push(format!("room     {}: {}", printable(&reason), printable(&out.localize_hint(&hint))));
     }
-    lines.extend(format_receiving(&status.receiving).map(|text| format!("files    {}", printable(&text))));
+    let files = [
+        status.unreplicated_files.as_ref().map(format_unreplicated_files),
+        format_receiving(&status.receiving),
+    ];
+    for (index, text) in files.iter().flatten().enumerate() {
+        lines.push(format!("{:<8} {}", if index == 0 { "files" } else { "" }, printable(text)));
+    }
     lines
 }
 
 /// Says what `converged.known` says, while members are offline and none of them is known to lack a write.
+/// People close their lid after this line, so it also needs a second copy of each file.
 fn all_known_line(status: &Status) -> Option<String> {
     let SyncCount { members: in_sync, of } = status.in_sync;
     let complete = status.offline.iter().filter(|member| member.behind == Some(0)).count() as u64;
-    if complete == 0 || in_sync + complete < of || status.behind > 0 {
+    if complete == 0 || in_sync + complete < of || status.behind > 0 || status.unreplicated_files.is_some() {
         return None;
     }
     let offline = Vec::from_iter(status.offline.iter().map(|member| member.name.clone()));
@@ -260,7 +267,11 @@ fn sync_state(status: &Status) -> String {
         // unreachable.
         let is_cut_off = status.problems.iter().any(|p| ["offline", "silent"].contains(&p.kind.as_str()));
         let were = if is_cut_off { "were " } else { "" };
-        let keys = if status.receiving.is_empty() { "" } else { "the keys of " };
+        let keys = if status.receiving.is_empty() && status.unreplicated_files.is_none() {
+            ""
+        } else {
+            "the keys of "
+        };
         parts.push(format!("{keys}{in_sync} of {of} members {were}in sync"));
     }
     parts.extend(text::format_unreplicated_writes(status.only_here));

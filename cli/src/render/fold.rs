@@ -5,10 +5,14 @@
 //! members report them. So each member of a line has reported all of it, and the two sides of a cut stay
 //! apart. A member's events about one subject keep their order, and so do the writes that it reports.
 
+mod story;
+
+pub(crate) use story::Stories;
+
 use chinwag_api::NodeEvent;
 use chinwag_api::event::{EventKind, EventRule, Field, FieldRole, LoggedOp};
 use chinwag_api::log::SUBJECTS;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
@@ -126,6 +130,8 @@ pub(crate) struct Folded {
     subjects: Vec<String>,
     reporters: BTreeSet<usize>,
     reports: Vec<Report>,
+    /// The fields for the other lines that this one tells too.
+    story: Map<String, Value>,
 }
 
 impl Folded {
@@ -140,6 +146,7 @@ impl Folded {
             subjects: Vec::from_iter(subject),
             reporters: [member].into(),
             reports: vec![(member, event)],
+            story: Map::new(),
         }
     }
 
@@ -259,6 +266,7 @@ impl Folded {
         if !self.subjects.is_empty() {
             summary.fields.shift_insert(0, SUBJECTS.to_owned(), self.counted_subjects());
         }
+        summary.fields.extend(self.story.clone());
         summary
     }
 

@@ -8,7 +8,7 @@ mod attention;
 
 use super::text::{count, format_all_members, format_unreplicated_writes, list, thousands};
 use chinwag_api::english::by_number;
-use chinwag_api::{NoRoom, Problem, Receiving, human};
+use chinwag_api::{NoRoom, Problem, Receiving, UnreplicatedFiles, human};
 use chinwag_base::{HealthKind, MemberHealth};
 use serde::Deserialize;
 
@@ -44,6 +44,8 @@ pub(crate) struct View {
     pub(crate) keys: Option<u64>,
     /// The number of writes that no other member has, from the daemon's status.
     pub(crate) only_here: u64,
+    /// The files that aren't known to be on another member, from the daemon's status.
+    pub(crate) unreplicated_files: Option<UnreplicatedFiles>,
     /// The first sentence about mail in the daemon's status.
     pub(crate) mail: Option<String>,
     /// All members, including the queried daemon.
@@ -165,10 +167,11 @@ fn summarize_live_view(view: &View) -> Summary {
     if let Some(mail) = view.mail.as_ref().filter(|_| !members.is_agreed) {
         members.line = format!("{} Mail: {mail}.", members.line).trim_start().to_owned();
     }
-    if let Some(receiving) = format_receiving(&view.receiving) {
+    let unreplicated = view.unreplicated_files.as_ref().map(format_unreplicated_files);
+    for files in [unreplicated, format_receiving(&view.receiving)].into_iter().flatten() {
         members = match members.is_agreed {
-            true => Summary::new("The keys agree.", format!("{receiving}.")),
-            false => Summary::new(members.heading, format!("{} {receiving}.", members.line).trim_start()),
+            true => Summary::new("The keys agree.", format!("{files}.")),
+            false => Summary::new(members.heading, format!("{} {files}.", members.line).trim_start()),
         };
     }
 
@@ -186,6 +189,15 @@ fn summarize_live_view(view: &View) -> Summary {
     }
 }
 
+/// `2 files are not known to be on another member: notes and photos`.
+pub(crate) fn format_unreplicated_files(files: &UnreplicatedFiles) -> String {
+    let mut names = files.names.clone();
+    let unnamed = files.count.saturating_sub(names.len() as u64);
+    names.extend((unnamed > 0).then(|| format!("{} more", thousands(unnamed))));
+    let are = by_number(files.count, "is", "are");
+    format!("{} {are} not known to be on another member: {}", count(files.count, "file"), list(&names))
+}
+
 /// `cleo is receiving photos: 12.0 MiB of 196.0 MiB`, for the first of these members.
 pub(crate) fn format_receiving(members: &[Receiving]) -> Option<String> {
     let (Receiving { member, file, bytes, of_bytes }, others) = members.split_first()?;
@@ -200,7 +212,10 @@ pub(crate) fn format_receiving(members: &[Receiving]) -> Option<String> {
 fn summarize_past_view(view: &View, at: &str) -> Summary {
     let observer = view.members.iter().find(|member| member.is_self);
     if observer.is_none_or(|observer| observer.health == MemberHealth::BLANK.byte()) {
-        return Summary::new("No record of this moment.", format!("{} was not running.", view.name));
+        return Summary::new(
+            "No record of this moment.",
+            format!("{} was not running, or has restarted since.", view.name),
+        );
     }
     if observer.is_some_and(|observer| observer.kind() == HealthKind::Asleep) {
         return Summary::new(format!("At {at} {} was asleep.", view.name), "");
@@ -308,6 +323,7 @@ impl<'a> MembersByHealth<'a> {
     fn is_all_known(&self, absent: &[&MemberView]) -> bool {
         self.agreed + absent.len() == self.all
             && self.view.only_here == 0
+            && self.view.unreplicated_files.is_none()
             && absent.iter().all(|member| member.behind == Some(0))
     }
 

@@ -15,6 +15,8 @@ fn serving(bytes: &'static [u8]) -> TestEnv {
             attributes: Default::default(),
             copies: None,
             held_by: Vec::new(),
+            held_offline_by: Vec::new(),
+            only_here: false,
             by: "eve".into(),
             added_unix_ms: 0,
             expires_unix_ms: None,

@@ -6,6 +6,7 @@ use crate::render::summary::{FetchError, MemberView, Summary, Transfer, View, su
 use crate::render::text::cut_label;
 use chinwag_api::{
     Digest, Failure, LatestWrite, Member, MemberState, Members, NoRoom, Problem, Receiving, Status,
+    UnreplicatedFiles,
 };
 use chinwag_base::key::printable;
 use chinwag_base::{HealthKind, MemberHealth, NodeId};
@@ -239,8 +240,21 @@ impl Model {
             receiving,
             keys: Some(*keys),
             only_here: self.status.only_here,
+            unreplicated_files: self.status.unreplicated_files.as_ref().map(|files| UnreplicatedFiles {
+                names: files.names.iter().map(|name| short(name)).collect(),
+                ..*files
+            }),
             mail: self.status.mail.as_ref().and_then(|mail| mail.messages.first().cloned()),
-            members: self.members.members.iter().map(member).collect(),
+            members: self.members.members.iter().map(member).chain(self.former_members()).collect(),
+        })
+    }
+
+    /// The members of a past moment that have left since, or were evicted.
+    fn former_members(&self) -> impl Iterator<Item = MemberView> {
+        let is_former = |id: &NodeId| self.members.members.iter().all(|member| member.id != *id);
+        self.timeline.members().filter_map(move |(id, name, row)| {
+            let health = self.timeline.health(Some(row), self.at.filter(|_| is_former(id))?).byte();
+            Some(MemberView { name: short(name), is_self: false, health, behind: None, down_in_ms: None })
         })
     }
 

@@ -114,6 +114,11 @@ impl Timeline {
         self.seconds.from_unix_s + self.seconds.others.0.len() as u64
     }
 
+    /// The id, the name and the row of each recorded member.
+    pub(super) fn members(&self) -> impl Iterator<Item = (&NodeId, &str, usize)> {
+        self.row_of.iter().map(|(id, row)| (id, self.names[*row].as_str(), *row))
+    }
+
     /// Returns the index of a member's row of health samples.
     pub(super) fn row(&self, id: &NodeId) -> Option<usize> {
         self.row_of.get(id).copied()

@@ -450,7 +450,10 @@ impl Driver {
         if let NetEvent::DialFailed { peer, why } = &event
             && self.node.membership().is_relay(peer)
         {
-            self.reporter.set_relay_failure(why.describe_for_relay());
+            self.reporter.set_relay_failure(*peer, why.describe_for_relay());
+        }
+        if let NetEvent::Moved { lost, gained } = &event {
+            self.reporter.on_moved(now, lost, gained, &self.node);
         }
 
         let affects_addresses = matches!(

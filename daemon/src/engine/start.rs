@@ -4,6 +4,7 @@ use super::authorizer::Authorizer;
 use super::awaited::{ACCEPT_LOSS_HINT, inviter_problem};
 use super::blob_store::OverlayBlobStore;
 use super::driver::{Connections, Disks, Driver};
+use super::file_copies::FileCopies;
 use super::recovery::{self, notice_event};
 use super::{
     Command, Engine, Gauges, HiddenFiles, Seed, Shutdown, State, StopMode, Supervisor, health, listen,
@@ -252,6 +253,7 @@ impl<'a> Startup<'a> {
             // Only a member has the members file.
             has_lost_credentials: credentials.is_none() && data_dir.file(DataFile::Members).exists(),
             hidden_files: HiddenFiles::open(data_dir, credentials.as_ref()),
+            file_copies: FileCopies::open(data_dir.file(DataFile::FileCopies)).into(),
             credentials,
             authorizer: sockets.authorizer,
             generation: opened.generation,

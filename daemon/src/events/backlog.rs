@@ -16,7 +16,7 @@ use crate::events::bus::EncodedEvent;
 use crate::events::open_warnings::{OpenWarnings, Warning};
 use crate::events::{LogEvent, LogLine, shared};
 use chinwag_api::NodeEvent;
-use chinwag_api::event::{EventKind, Level};
+use chinwag_api::event::{EventKind, EventRule, Level};
 use chinwag_base::WallTime;
 use chinwag_base::limits::{
     BACKLOG_BYTES_MAX, BACKLOG_DEBUG_BYTES_MAX, BACKLOG_WARNING_BYTES_MAX, LOG_PAGE_BYTES_MAX,
@@ -40,7 +40,7 @@ const MEMBERSHIP_PREFIX: &str = "{\"membership\":";
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
     recent: Queue,
-    /// The warnings and errors that `recent` has no room for, and the ends of their states.
+    /// The warnings and errors that `recent` has no room for, the ends of their states, and the absences of members.
     older_warnings: Queue,
     debug: Queue,
     open_warnings: OpenWarnings,
@@ -126,14 +126,14 @@ impl Backlog {
         }
     }
 
-    /// Adds an event from `info` up. If it displaces a warning, or the end of one, that is kept longer.
+    /// Adds an event from `info` up. If it displaces a warning or a lasting event, that is kept longer.
     fn push_recent(&mut self, entry: Entry) {
         for old in self.recent.push(entry, BACKLOG_BYTES_MAX) {
             let name = old.encoded.subject();
             // A private warning is about an outside client, which can repeat it at will.
             let is_warning = old.level >= Level::Warn && shared::is_shared(old.level, name);
-            let is_end = EventKind::from_name(name).is_some_and(|kind| kind.ends().next().is_some());
-            if is_warning || is_end {
+            let is_lasting = |kind: EventKind| kind.has(EventRule::Lasting) || kind.ends().next().is_some();
+            if is_warning || EventKind::from_name(name).is_some_and(is_lasting) {
                 self.older_warnings.push_and_truncate(old, BACKLOG_WARNING_BYTES_MAX);
             } else {
                 self.recent.note_dropped(old);

@@ -108,16 +108,16 @@ impl LogLine {
 
 /// Distinct names of keys, files or members. After [`LOG_NAMES_MAX`] names, `…` stands for the rest.
 #[derive(Debug, Default)]
-pub(super) struct Subjects(Vec<String>);
+pub(crate) struct Subjects(Vec<String>);
 
 impl Subjects {
-    pub(super) fn add(&mut self, name: &str) {
+    pub(crate) fn add(&mut self, name: &str) {
         if self.0.len() <= LOG_NAMES_MAX && self.0.iter().all(|known| known != name) {
             self.0.push(if self.0.len() < LOG_NAMES_MAX { name } else { "…" }.to_owned());
         }
     }
 
-    pub(super) fn into_list(self) -> Vec<String> {
+    pub(crate) fn into_list(self) -> Vec<String> {
         self.0
     }
 }

@@ -21,6 +21,7 @@ mod effect;
 mod known;
 mod mail;
 mod moves;
+mod network;
 mod probes;
 mod records;
 mod routes;
@@ -41,15 +42,19 @@ use chinwag_base::{Address, Lane, Moment, NodeId, ReservedPrefix, WallTime};
 use chinwag_crdt::{Change, ChangeKind, Replica};
 use chinwag_gossip::{Event as Gossip, Path};
 use chinwag_membership::Event as Membership;
+use chinwag_net::transport::Host;
 use chinwag_net::transport::admission::RefusalReason;
 use chinwag_node::{Event, Node, relays};
 use chinwag_os::clock;
 use describe::Describer;
 use known::KnownLog;
+use mail::MailLog;
 use moves::Moves;
+use network::NetworkLog;
 use records::RecordLog;
 use routes::RouteLog;
 use separation::Separation;
+use std::net::IpAddr;
 use std::time::Duration;
 use warnings::WarningResolver;
 use writes::{WriteLog, attribution, relay_line, service_line};
@@ -66,8 +71,8 @@ pub(crate) struct Reporter {
     records: RecordLog,
     routes: RouteLog,
     moves: Moves,
-    /// The reason of the failed dial that the node is about to report. It gets only the kind of a failure.
-    relay_failure: Option<String>,
+    network: NetworkLog,
+    mail: MailLog,
     /// Whether events include values and generations, which the history checkers of tests need.
     /// A generation would help an attacker to guess a short value from two digests.
     is_private: bool,
@@ -86,7 +91,8 @@ impl Reporter {
             records: RecordLog::default(),
             routes: RouteLog::default(),
             moves: Moves::default(),
-            relay_failure: None,
+            network: NetworkLog::default(),
+            mail: MailLog::default(),
             is_private,
         }
     }
@@ -96,8 +102,15 @@ impl Reporter {
         self.absences = Absences::new(membership, last_seen);
     }
 
-    pub(crate) fn set_relay_failure(&mut self, why: String) {
-        self.relay_failure = Some(why);
+    /// Call it before the node gets the failure of that dial.
+    pub(crate) fn set_relay_failure(&mut self, relay: NodeId, why: String) {
+        self.network.set_relay_failure(relay, why);
+    }
+
+    /// Logs that this machine has other addresses.
+    pub(crate) fn on_moved(&mut self, now: Moment, lost: &[IpAddr], gained: &[IpAddr], node: &Node) {
+        let no_route = Host::lacks_route(node.membership().peer_addresses());
+        self.events.emit(self.network.change_line(now, lost, gained, no_route));
     }
 
     /// Logs and publishes an event of the node. `seen` has the changes that it causes for readers.
@@ -127,7 +140,7 @@ impl Reporter {
                 self.writes
                     .log((now, at), Describer::new(roster.names(), self.is_private).record_event(event));
             }
-            Event::Mail(event) => self.writes.log((now, at), mail::line(event, node, roster.names())),
+            Event::Mail(event) => self.writes.log((now, at), self.mail.line(event, node, roster.names())),
             Event::FrameRefused { from, lane, why } => {
                 let peer = roster.names().label(from);
                 let lane = Some(format!("{lane:?}").to_lowercase());
@@ -159,8 +172,9 @@ impl Reporter {
 
                 if is_expiry(change, seen) {
                     self.writes.on_expiry();
-                    change.dot.into_iter().for_each(|dot| self.known.on_expiry(dot));
+                    self.known.on_expiry(change);
                 } else {
+                    self.known.on_write(change);
                     self.log_write((now, at), change, (*path, *age_ms), replica, roster);
                 }
             }
@@ -222,14 +236,17 @@ impl Reporter {
                 self.separation.on_return(at, unseen);
             }
         }
-        if let Membership::SelfStalled { ms, .. } = event {
+        if let Membership::SelfStalled { ms, is_sleep } = event {
+            if *is_sleep {
+                self.network.on_waking(now);
+            }
             self.writes.on_resumed(Duration::from_millis(*ms));
             self.separation.on_return(at, Duration::from_millis(*ms));
         }
 
         let circumstances = self.absences.on_event(now, at, event, node);
         let describer = Describer::new(roster.names(), self.is_private);
-        let line = describer.membership_line(event, node, circumstances, &mut self.relay_failure);
+        let line = describer.membership_line(event, node, circumstances, &mut self.network);
         if let LogEvent::MemberAlive { away_ms: Some(away), .. } = line.event() {
             self.separation.on_return(at, *away);
         }
@@ -275,7 +292,8 @@ impl Reporter {
         }
     }
 
-    /// Logs unreached members, conflicts of records and files, ends of warnings, changes of routes, and moves.
+    /// Logs unreached members, conflicts of records and files, ends of warnings, changes of routes,
+    /// unreachable relays, and moves.
     pub(crate) fn on_second(&mut self, now: Moment, at: WallTime, node: &Node, roster: &mut Roster) {
         if node.gossip().is_converged() {
             self.separation.on_agreeing(at);
@@ -291,6 +309,11 @@ impl Reporter {
         ends.take(LOG_LINES_PER_SECOND_MAX).for_each(|line| self.events.emit_at(at, line));
         for line in self.routes.lines(node.membership(), roster.names()) {
             self.events.emit_at(at, line);
+        }
+        for warning in
+            self.network.sample(&Vec::from_iter(node.membership().relays()), Host::has_default_route)
+        {
+            self.events.emit_at(at, warning);
         }
         self.log_moves(at, node, roster.names());
         let lines = self.records.flush((Some(now), at), node, roster.names());

@@ -319,10 +319,7 @@ mod tests {
     #[test]
     fn a_flood_about_one_member_ends_with_its_newest_state() {
         let removal = LogEvent::MemberLeft { name: "bob99".into() };
-        for (after_ms, next) in [
-            (1_000, LogEvent::NetworkChanged { lost: Vec::new(), gained: Vec::new(), no_route: false }),
-            (0, removal),
-        ] {
+        for (after_ms, next) in [(1_000, LogEvent::DaemonStopped), (0, removal)] {
             let sink = EventSink::in_memory();
             for number in 0..100 {
                 let name = format!("bob{number}");
@@ -576,7 +573,7 @@ mod tests {
         (0..3_000).for_each(|n| log_write(&sink, EVENT_TIME.plus_ms(n), &key));
         sink.save();
         for sink in [sink, open_member(&dir, 1)] {
-            assert_eq!(names(sink.backlog(Level::Warn)), ["member.down"]);
+            assert_eq!(sink.backlog(Level::Warn), []);
             assert_eq!(
                 names(sink.backlog(Level::Info))[..4],
                 ["member.down", "member.alive", "log.truncated", "write.local"]

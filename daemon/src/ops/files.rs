@@ -15,14 +15,17 @@ mod reception;
 mod room;
 pub(super) mod scan;
 mod spool;
+mod unreplicated;
 
 pub(crate) use adopt::{adopt, delete_unindexed, unnamed_bytes};
 pub(crate) use blobs::{check_blob_disk, repair as repair_blobs};
 pub(crate) use collection::delayed_collection;
+pub(crate) use copies::recount;
 pub(crate) use download::Download;
 pub(crate) use put::Put;
 pub(crate) use reception::count_owned_chunks;
 pub(crate) use scan::named_files;
+pub(crate) use unreplicated::{known_copies, unreplicated};
 
 use crate::engine::{Engine, State};
 use crate::ops::keys::key::parse_pattern;
@@ -52,12 +55,24 @@ const NAME_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Lists the named files, or the removed ones.
 pub(crate) async fn list(state: &State, query: FilesQuery) -> Result<Files, Failure> {
+    let (mut listed, versions) = list_versions(state, &query).await?;
+    if query.copies {
+        copies::count(state, &versions, &mut listed.files, copies::TIMEOUT).await;
+    }
+    Ok(listed)
+}
+
+/// Lists the files without their copies, and also returns their versions in the same order.
+async fn list_versions(state: &State, query: &FilesQuery) -> Result<(Files, Vec<FileVersion>), Failure> {
     let engine = state.read_engine().await?;
     let pattern = parse_pattern(query.pattern.as_deref().map(normalize_name).as_deref())?;
     let removed = query.removed;
     let hidden = engine.hidden_files();
     let prefix = pattern.prefix().to_owned();
-    let visit = move |listed: &mut Files, node: &Node, names: &Names, found: &[FileName]| {
+    let visit = move |(listed, all): &mut (Files, Vec<FileVersion>),
+                      node: &Node,
+                      names: &Names,
+                      found: &[FileName]| {
         let replica = reader::read(node, names, Scope::Files)?;
         let versions_of = if removed { files::removed_versions } else { files::versions };
         let matching = found.iter().filter(|name| pattern.matches(name.as_str()));
@@ -66,19 +81,18 @@ pub(crate) async fn list(state: &State, query: FilesQuery) -> Result<Files, Fail
             let hidden = hidden.versions(node);
             versions.retain(|file| !hidden.has_version(file.pin));
         }
+        all.extend(versions.iter().cloned());
         let Files { files, offline } = describe(versions, node, names);
         listed.files.extend(files);
         listed.offline = offline;
         Ok(())
     };
     let empty = Files { files: Vec::new(), offline: Vec::new() };
-    let mut listed = scan::names(&engine, &prefix, empty, visit).await?;
+    let (mut listed, mut versions) = scan::names(&engine, &prefix, (empty, Vec::new()), visit).await?;
     // The keys have another order, because `a.txt/` sorts before `a/`.
     listed.files.sort_by(|one, other| one.name.cmp(&other.name));
-    if query.copies {
-        copies::count(state, &mut listed.files, copies::TIMEOUT).await;
-    }
-    Ok(listed)
+    versions.sort_by(|one, other| one.name.as_str().cmp(other.name.as_str()));
+    Ok((listed, versions))
 }
 
 /// Lists all named files with their copies, and names those of the `full` members that lack a chunk. That may
@@ -88,8 +102,8 @@ pub(crate) async fn check_copies(
     full: &[String],
     timeout: Duration,
 ) -> Result<(Vec<FileInfo>, Vec<String>), Failure> {
-    let mut files = list(state, FilesQuery::default()).await?.files;
-    let lacking = copies::count(state, &mut files, timeout.max(copies::TIMEOUT)).await;
+    let (Files { mut files, .. }, versions) = list_versions(state, &FilesQuery::default()).await?;
+    let lacking = copies::count(state, &versions, &mut files, timeout.max(copies::TIMEOUT)).await;
     // All owners lack the chunks of a file that is unavailable, whatever their room.
     let are_available = files.iter().all(|file| file.copies.is_some_and(|copies| copies > 0));
     let lacking = full.iter().filter(|name| are_available && lacking.contains(*name)).cloned().collect();
@@ -297,6 +311,8 @@ fn describe(versions: Vec<FileVersion>, node: &Node, names: &Names) -> Files {
         attributes: file.attributes,
         copies: None,
         held_by: Vec::new(),
+        held_offline_by: Vec::new(),
+        only_here: false,
         by: names.label(&file.by),
         added_unix_ms: file.added.unix_ms(),
         expires_unix_ms: file.expires.map(WallTime::unix_ms),

@@ -9,7 +9,7 @@
 use crate::events::bus::{Missed, Subscription};
 use crate::events::{EventSink, LogEvent, LogLine};
 use chinwag_api::NodeEvent;
-use chinwag_api::event::{EventRule, FieldRole, Level};
+use chinwag_api::event::{EventRule, FieldRole};
 use chinwag_api::schema::to_json;
 use chinwag_base::limits::{HOOK_QUEUE_MAX, HOOK_SPACING_MS, HOOK_TIMEOUT_MS};
 use chinwag_os::process::{self, DETACHED_ENV, ProcessGroup};
@@ -84,9 +84,14 @@ fn shorten(queue: &mut VecDeque<NodeEvent>) -> u64 {
     (len - queue.len()) as u64
 }
 
-/// The command also runs for the suspicions of an unstable link, which the default log leaves out.
+/// An event below its usual level only repeats an earlier one, unless it is routine. So the command also runs for the
+/// suspicions that the default log leaves out.
 fn runs_command(event: &NodeEvent) -> bool {
-    event.has(EventRule::RunsHook) && (event.level >= Level::Info || event.get(FieldRole::Routine).is_some())
+    let mut routine = event.declared_fields().filter(|field| field.has(FieldRole::Routine));
+    let is_routine = routine.any(|field| event.fields.contains_key(field.name()));
+    event
+        .kind()
+        .is_some_and(|kind| kind.has(EventRule::RunsHook) && (event.level >= kind.level() || is_routine))
 }
 
 /// Runs the command for one event.
@@ -178,6 +183,7 @@ async fn communicate(child: &mut Child, event: &str) -> Result<(), String> {
 mod tests {
     use super::*;
     use crate::events::bus::{EncodedEvent, EventBus};
+    use chinwag_api::event::Level;
     use serde_json::Map;
     use tokio::time::sleep;
 

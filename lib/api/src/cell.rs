@@ -6,6 +6,7 @@ use chinwag_base::key::printable;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeMap;
 use std::fmt;
+use unicode_normalization::UnicodeNormalization as _;
 
 /// The query of `GET /v1/keys/KEY?json`, apart from `field`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -78,6 +79,15 @@ impl Cell {
             expiries: if is_one_value { Vec::new() } else { expiries },
             ..self
         }
+    }
+}
+
+/// The spelling in which [`CellsQuery::search`] compares texts: lower case, in Unicode's form NFC.
+pub fn search_form(text: &str) -> String {
+    if text.is_ascii() {
+        text.to_ascii_lowercase()
+    } else {
+        text.nfc().flat_map(char::to_lowercase).collect()
     }
 }
 
@@ -365,6 +375,9 @@ pub struct CellsQuery {
     /// Only keys that contain this text, in which no character is special.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub contains: Option<String>,
+    /// The same, regardless of letter case and of how accents are encoded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub search: Option<String>,
     /// Only keys with concurrent values or types, as for [`KeysQuery`].
     #[serde(default, deserialize_with = "crate::paths::flag", skip_serializing_if = "std::ops::Not::not")]
     pub conflicts: bool,

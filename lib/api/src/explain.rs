@@ -114,7 +114,7 @@ pub enum EvidenceKind {
     /// No connection to the member could be opened.
     NotReached {
         /// The reason: `refused` (by its host), `rejected` (by its host, or by a captive portal or a
-        /// firewall), `timed_out`, `denied`, `busy`, `wrong_peer` (another node answered at its address) or
+        /// firewall), `timed_out`, `denied`, `busy`, `reset`, `wrong_peer` (another node answered at its address) or
         /// `other`.
         why: String,
     },

@@ -187,6 +187,12 @@ pub struct FileInfo {
     /// The names of the online members that hold any chunk.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub held_by: Vec<String>,
+    /// The names of the offline members that are known to have had chunks of it. Empty unless copies were counted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub held_offline_by: Vec<String>,
+    /// Whether this member has the one counted copy, and some chunk isn't known to be on another member.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub only_here: bool,
     /// The name of the member that put the file.
     pub by: String,
     /// The time of the put, by that member's clock.

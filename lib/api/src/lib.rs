@@ -26,7 +26,7 @@
 //! | `GET /v1/timeline?since_unix_s=&rows=REV` | [`History`] |
 //! | `GET /v1/writes?limit=` | [`Writes`] |
 //! | `GET /v1/keys/KEY?json&field=&siblings&token=` | [`Cell`] |
-//! | `GET /v1/keys?values&pattern=&contains=&conflicts&siblings&limit=&cursor=&token=` | [`Cells`] |
+//! | `GET /v1/keys?values&pattern=&contains=&search=&conflicts&siblings&limit=&cursor=&token=` | [`Cells`] |
 //! | `GET /v1/keys?pattern=&conflicts&limit=&cursor=&token=` | [`Keys`] |
 //! | `GET /v1/keys/KEY?field=&token=` | the plain value |
 //! | `PUT /v1/keys/KEY?field=&wait=&ttl_ms=&ephemeral`, the value as its body; `DELETE /v1/keys/KEY?field=&wait=&undo` | [`WriteReply`] |
@@ -196,7 +196,7 @@ pub use service::{
 pub use snapshot::SnapshotTaken;
 pub use status::{
     Counts, Gossip, Health, KadGatewayStatus, OfflineMember, Phi, Problem, ReachKind, Reachability,
-    Receiving, StateTransfer, Status, SyncCount, UnconfirmedEviction, Version,
+    Receiving, StateTransfer, Status, SyncCount, UnconfirmedEviction, UnreplicatedFiles, Version,
 };
 pub use trace::{Trace, TraceMember, TracePath};
 pub use write::{

@@ -10,7 +10,7 @@ mod value;
 
 pub use layout::Layout;
 pub use line::{Style, line, line_parts};
-pub use sentence::{Reporters, SUBJECTS};
+pub use sentence::{Reporters, SUBJECTS, story};
 
 use crate::event::NodeEvent;
 use serde::{Deserialize, Serialize};

@@ -87,6 +87,9 @@ pub struct Status {
     /// Writes that no other member has acknowledged. Zero if there is no other member.
     #[serde(default)]
     pub only_here: u64,
+    /// The files of which some chunk isn't known to be on another member. Absent if there is no other member.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unreplicated_files: Option<UnreplicatedFiles>,
     /// Writes that a connected member has and this daemon lacks. That doesn't affect `healthy`.
     #[serde(default)]
     pub behind: u64,
@@ -155,6 +158,20 @@ pub struct OfflineMember {
     pub seen_by: Option<String>,
     /// The writes that it isn't known to have.
     pub behind: Option<u64>,
+}
+
+/// The files of which some chunk isn't known to be on another member.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnreplicatedFiles {
+    /// Their number, which is at least 1.
+    pub count: u64,
+    /// The names of the newest ones, up to [`UnreplicatedFiles::NAMES_MAX`].
+    pub names: Vec<String>,
+}
+
+impl UnreplicatedFiles {
+    /// The most files that are named.
+    pub const NAMES_MAX: usize = 5;
 }
 
 /// An eviction, and the members that may still exchange writes with the evicted machine.

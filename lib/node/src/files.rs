@@ -109,7 +109,7 @@ pub fn list_stored(replica: &Replica, is_removed: bool) -> Vec<FileVersion> {
 }
 
 /// Whether any version of a file is stored, also an unfinished or a removed one.
-pub(crate) fn has_any(replica: &Replica) -> bool {
+pub fn has_any(replica: &Replica) -> bool {
     replica.stored_registers(PREFIX).next().is_some()
 }
 

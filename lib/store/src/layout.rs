@@ -176,6 +176,9 @@ table! {
         /// of an idle daemon, a sighting may be up to ten minutes too early. Without it, offline members have
         /// no date, and may be logged as down again.
         LastSeen:    "last-seen",         S::Refused,  J::Stays,   L::Erased;
+        /// The members that are known to have each file. Without it, this member's files count as only here
+        /// until another member that has them is online.
+        FileCopies:  "file-copies",       S::Refused,  J::Removed, L::Erased;
         /// The time of the last `init` or `join`. Without it, `history` and `logs --all` may show what came
         /// before.
         Joined:      "joined",            S::Refused,  J::Stays,   L::Erased;

@@ -227,7 +227,8 @@ impl Past {
     /// The first `count` keys and fields from `start` on that have earlier values or edits.
     pub fn keys(&self, start: Bound<&Key>, count: usize) -> Vec<Key> {
         let values = &lock(&self.0.memory).values;
-        let keys = BTreeSet::from_iter(values.keys(start).take(count).chain(values.edits().keys(start).take(count)));
+        let keys =
+            BTreeSet::from_iter(values.keys(start).take(count).chain(values.edits().keys(start).take(count)));
         keys.into_iter().take(count).cloned().collect()
     }
 

@@ -1,7 +1,7 @@
 //! Saves a small file in the background, and only if its content has changed.
 //!
 //! A *side file* has state whose loss costs no data, so it may be outdated after a crash: `ages`, `scrub`,
-//! `matrix`, `past-arrivals`, `last-seen` and `history`. For example, the driver offers the arrivals of late
+//! `matrix`, `past-arrivals`, `last-seen`, `file-copies` and `history`. For example, the driver offers the arrivals of late
 //! writes whenever [`SideFile::is_due`] says that the last write is ten seconds old. On an idle daemon they
 //! equal what the file has, so the disk can rest.
 //!

@@ -72,7 +72,7 @@ fn expected_outcome(file: &str, damage: Damage) -> Option<Outcome> {
         "identity.key" | "overlay.toml" | "members" | "services.json" | "config.toml" => Outcome::MayRefuse,
         "store.redb" | "store.journal" | "store.end" | "store.confirmed" | "records.redb" => Outcome::Heals,
         "ages" | "scrub" | "events.jsonl" | "history" | "past" | "last-seen" | "joined" | "lock" | "name"
-        | "port" | "http.key" | "past-arrivals" | "first-sync" | "matrix" => Outcome::Heals,
+        | "port" | "http.key" | "past-arrivals" | "first-sync" | "matrix" | "file-copies" => Outcome::Heals,
         file if file.starts_with("blobs/") || file.starts_with("snapshots/") => Outcome::Heals,
         _ => return None,
     })

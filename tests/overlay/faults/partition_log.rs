@@ -79,10 +79,10 @@ async fn every_members_default_log_shows_a_partition_and_its_repair() {
     net.cut(&[0, 1], &[2], &recorder);
     net.cut(&[2], &[0, 1], &recorder);
     let cut = Instant::now();
-    ada.wait_for_line("WARN member.down name=cleo").await;
-    bob.wait_for_line("WARN member.down name=cleo").await;
-    cleo.wait_for_line("WARN member.down name=ada").await;
-    cleo.wait_for_line("WARN member.down name=bob").await;
+    ada.wait_for_line("INFO member.down name=cleo").await;
+    bob.wait_for_line("INFO member.down name=cleo").await;
+    cleo.wait_for_line("INFO member.down name=ada").await;
+    cleo.wait_for_line("INFO member.down name=bob").await;
     for (tail, key) in [(ada, "wifi"), (bob, "note"), (cleo, "note"), (cleo, "todo"), (cleo, "trip")] {
         tail.daemon.write(vec![set(key, &format!("secret of {}", tail.daemon.name))]).await.unwrap();
         // Wait until this write has reached every member on its side of the partition, so that the next write

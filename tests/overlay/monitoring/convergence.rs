@@ -109,7 +109,7 @@ async fn no_member_logs_an_agreement_with_a_laptop_that_has_written_without_its_
             assert_eq!(agreements(), before, "{}", env.run("-n pi logs --all").await.out);
             lan.set_forwarding(ADA, true);
         }
-        let log = env.run("-n bob logs").await.out;
+        let log = env.run("-n bob logs --level debug").await.out;
         assert!(
             log.contains("192.168.77.20") && log.contains("192.168.77.21"),
             "a move has its addresses: {log}"

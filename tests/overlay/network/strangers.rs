@@ -42,7 +42,7 @@ struct Cafe {
     bob: Daemon,
     bobs_id: NodeId,
     service: Service,
-    _envs: [TestEnv; 2],
+    envs: [TestEnv; 2],
     lan: Lan,
 }
 
@@ -71,7 +71,7 @@ impl Cafe {
         bob.shut_down().await;
         ada.wait_for_state("bob", MemberState::Stopped).await;
         let service = Service::of(status.overlay.unwrap().id);
-        Some(Cafe { ada, bob, bobs_id: status.id, service, _envs: envs, lan })
+        Some(Cafe { ada, bob, bobs_id: status.id, service, envs, lan })
     }
 
     /// The number of packets in one of the [`COUNTERS`].
@@ -169,9 +169,6 @@ async fn an_attack_keeps_no_member_out_and_leaves_no_trace() {
     cafe.assert_no_dials_for(Duration::from_secs(45)).await;
     let log = cafe.ada.log();
     let mut added = Vec::from_iter(log.lines().skip(lines_before));
-    // bob has returned at another address, which is logged once, and is no trace of the stranger.
-    let moves = Vec::from_iter(added.extract_if(.., |line| line.contains("\"member.moved\"")));
-    assert!(moves.len() <= 1 && moves.iter().all(|line| line.contains("192.168.77.50")), "{moves:#?}");
     if !is_machine_idle() {
         // A daemon that waits for the processor logs its stalls, and may suspect its peer.
         added.retain(|line| !["\"self.", "\"member.", "\"converged"].iter().any(|name| line.contains(name)));
@@ -193,9 +190,8 @@ async fn a_laptop_that_changes_its_network_stops_dialling_an_announced_address()
     })
     .await;
 
-    let changes = cafe.ada.events("network.changed").len();
     cafe.lan.address(ADA, "2001:db8:1::1/64");
-    cafe.ada.wait_for_events("network.changed", changes + 1).await;
+    cafe.envs[ADA].wait_for_output("logs --level debug", "2001:db8:1::1, and dials the others again").await;
     sleep(Duration::from_secs(1)).await;
     cafe.assert_no_dials_for(Duration::from_secs(10)).await;
 }

@@ -4,13 +4,16 @@ use crate::exit::Abort;
 use crate::render::output::Tone;
 use crate::render::text::{self, Align};
 use crate::render::time;
+use chinwag_api::english::by_number;
 use chinwag_api::{Exit, FileInfo, FilesQuery, human};
 use chinwag_base::key::printable;
+use std::collections::BTreeMap;
 
 /// List the files
 ///
 /// COPIES is the fewest copies on online members of any chunk; ? if the members didn't answer in
-/// time. A name that was put concurrently has several rows.
+/// time. A file with fewer than two is named below the list: as only here, or with the offline members that
+/// are known to have it. A name that was put concurrently has several rows.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag file ls
@@ -60,12 +63,14 @@ impl LsArgs {
         })?;
 
         let sign = out.paint_message(Tone::Warning, "!");
-        for (copies, state) in [(0, "no complete copy online"), (1, "a single copy online")] {
-            let few = files.iter().filter(|file| file.copies == Some(copies));
-            let names: Vec<String> = few.map(|file| file.name.clone()).collect();
-            if !names.is_empty() && !self.removed {
-                out.note(&format!("{sign} {state}: {}", text::names(&names)))?;
+        let mut warnings: BTreeMap<(u64, String), Vec<String>> = BTreeMap::new();
+        for file in files.iter().filter(|_| !self.removed) {
+            if let Some(copies @ ..=1) = file.copies {
+                warnings.entry((copies, whereabouts(file))).or_default().push(file.name.clone());
             }
+        }
+        for ((_, whereabouts), names) in warnings {
+            out.note(&format!("{sign} {whereabouts}: {}", text::names(&names)))?;
         }
         if !listed.offline.is_empty() {
             out.note(&format!(
@@ -75,6 +80,20 @@ impl LsArgs {
         }
         Ok(Exit::Yes)
     }
+}
+
+/// Where a file is that has at most one copy online.
+fn whereabouts(file: &FileInfo) -> String {
+    if file.only_here {
+        return "only here".to_owned();
+    }
+    let online = if file.copies == Some(0) { "no complete copy online" } else { "a single copy online" };
+    if file.held_offline_by.is_empty() {
+        return online.to_owned();
+    }
+    let also = if file.copies == Some(0) { "but" } else { "and also" };
+    let are = by_number(file.held_offline_by.len(), "is", "are");
+    format!("{online}, {also} on {}, who {are} off", text::names(&file.held_offline_by))
 }
 
 fn row(file: &FileInfo, has_expiry: bool, needs_hash: bool) -> Vec<String> {

@@ -100,7 +100,8 @@ fn file_row(change: &FileChange) -> Row {
 /// The time of a write. Of one without a writer, only the time of its arrival is known. A state transfer dates
 /// only the values of registers.
 pub(super) fn written(write: &PastWrite, format: fn(u64) -> String) -> String {
-    let is_undated = write.origin.is_none() || write.transferred && !matches!(write.what, AppliedOp::Set { .. });
+    let is_undated =
+        write.origin.is_none() || write.transferred && !matches!(write.what, AppliedOp::Set { .. });
     format!("{}{}", if is_undated { "before " } else { "" }, format(write.at_unix_ms))
 }
 

@@ -9,7 +9,7 @@ use crate::commands::watch::{OutageNotes, is_away};
 use crate::context::Context;
 use crate::daemon;
 use crate::exit::Abort;
-use crate::render::fold::{Burst, Folded};
+use crate::render::fold::{Burst, Folded, Stories};
 use crate::render::output::{Output, Tone};
 use crate::render::text::list;
 use crate::render::time::{now_unix_ms, timestamp};
@@ -81,6 +81,7 @@ pub(super) struct MergedLog<'a> {
     started_unix_ms: u64,
     logs: Vec<MemberLog>,
     burst: Burst,
+    stories: Stories,
     reunion: Reunion,
     has_noted_join: bool,
     /// The last past lines, until it is known that they are the last.
@@ -129,6 +130,7 @@ impl<'a> MergedLog<'a> {
             logs: Vec::new(),
             tail,
             burst: Burst::default(),
+            stories: Stories::default(),
             reunion: Reunion::default(),
             has_noted_join: false,
             has_events: false,
@@ -312,20 +314,22 @@ impl<'a> MergedLog<'a> {
             self.args.format(out).shared_event(&name, log.name(), event)
         } else {
             let ended = self.burst.push(at, log.name(), event);
-            return self.print_folded(out, &ended);
+            let complete = self.stories.push(ended, &names(&self.logs));
+            return self.print_folded(out, &complete);
         };
         self.print_line(out, line)
     }
 
     fn print_burst(&mut self, out: &mut Output) -> io::Result<()> {
-        let lines = self.burst.take();
+        let names = names(&self.logs);
+        let mut lines = self.stories.push(self.burst.take(), &names);
+        lines.extend(self.stories.take(&names));
         self.print_folded(out, &lines)
     }
 
     fn print_folded(&mut self, out: &mut Output, lines: &[Folded]) -> io::Result<()> {
         lines.iter().try_for_each(|line| {
-            let line =
-                self.args.format(out).folded(line, &Vec::from_iter(self.logs.iter().map(MemberLog::name)));
+            let line = self.args.format(out).folded(line, &names(&self.logs));
             self.print_line(out, line)
         })
     }
@@ -336,6 +340,10 @@ impl<'a> MergedLog<'a> {
         lines.drain(..lines.len().saturating_sub(*count));
         Ok(())
     }
+}
+
+fn names(logs: &[MemberLog]) -> Vec<&str> {
+    logs.iter().map(MemberLog::name).collect()
 }
 
 fn report_absence(out: &mut Output, log: &mut MemberLog, why: Absence) -> io::Result<()> {

@@ -11,7 +11,9 @@ use crate::context::Context;
 use crate::destination::{ValueFile, write_failure};
 use crate::exit::Abort;
 use chinwag_api::past::CHANGES_MAX;
-use chinwag_api::{AppliedOp, Cell, CellQuery, CellsQuery, Client, Content, Failure, KeyChangesQuery, Kind, Pattern};
+use chinwag_api::{
+    AppliedOp, Cell, CellQuery, CellsQuery, Client, Content, Failure, KeyChangesQuery, Kind, Pattern,
+};
 use chinwag_base::key::printable;
 use std::collections::{BTreeSet, HashSet};
 use std::path::{Path, PathBuf};
@@ -185,7 +187,9 @@ impl Source {
                 let prefix = document::prefix_of(pattern.as_deref());
                 let mut known = wanted.content.clone();
                 for change in history.changes.iter().filter(|change| change.field.is_empty()) {
-                    let ((AppliedOp::Set { value }, _) | (_, Some(value))) = (&change.write.what, &change.was) else {
+                    let ((AppliedOp::Set { value }, _) | (_, Some(value))) =
+                        (&change.write.what, &change.was)
+                    else {
                         continue;
                     };
                     let register = Content::Register { value: value.clone(), siblings: Vec::new() };

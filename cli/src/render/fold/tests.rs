@@ -290,3 +290,107 @@ fn the_receivers_of_a_file_are_counted_if_that_saves_a_row() {
         assert_eq!(texts(&reports), [format!("file.put {key} from=eve seen by {expected}")]);
     }
 }
+
+/// Like [`texts`], with the stories of `logs --all`.
+fn stories(reports: &[Report]) -> Vec<String> {
+    let mut stories = Stories::default();
+    let mut lines = stories.push(fold(reports), &MEMBERS);
+    lines.extend(stories.take(&MEMBERS));
+    let text = |line| LogFormat::new(false, false, None).folded(line, &MEMBERS);
+    lines.iter().map(text).map(|line| Vec::from_iter(line.split_whitespace().skip(3)).join(" ")).collect()
+}
+
+#[test]
+fn a_suspicion_shares_the_line_of_its_verdict_unless_it_is_refuted() {
+    let about_cleo = |at, name, phi| (0, event(at, name, json!({"name": "cleo", "phi": phi})));
+    let reports = [
+        about_cleo(0, "member.suspect", 1.0),
+        about_cleo(3_000, "member.alive", 0.0),
+        about_cleo(9_000, "member.suspect", 1.2),
+        about_cleo(14_000, "member.down", 8.0),
+    ];
+    assert_eq!(
+        stories(&reports),
+        [
+            "ada suspects that cleo is down (phi 1.0)",
+            "ada counts cleo as alive",
+            "ada declares cleo down (phi 8.0, suspected at phi 1.2)"
+        ]
+    );
+}
+
+#[test]
+fn a_waking_is_one_line_but_a_delete_and_the_writes_after_it_have_their_own() {
+    let fetched = |key, op| {
+        (
+            2,
+            event(
+                3_100,
+                "write.received",
+                json!({"key": key, "op": op, "from": "ada", "by": "anti-entropy"}),
+            ),
+        )
+    };
+    let reports = [
+        (2, event(0, "self.slept", json!({"lasted_ms": 54_000}))),
+        (0, event(3_000, "member.alive", json!({"name": "cleo", "away_ms": 57_000}))),
+        (2, event(3_000, "member.alive", json!({"name": "bob"}))),
+        fetched("lunch", "set"),
+        fetched("old", "del"),
+        fetched("trip", "set"),
+        (2, event(9_000, "member.down", json!({"name": "dan", "time": "earlier"}))),
+        (2, event(60_000, "member.alive", json!({"name": "dan"}))),
+    ];
+    assert_eq!(
+        stories(&reports),
+        [
+            "cleo wakes after sleeping for 54 s, reaches ada and bob but not dan, and gets ada's write to lunch by anti-entropy",
+            "cleo gets ada's delete of old by anti-entropy",
+            "cleo gets ada's write to trip by anti-entropy",
+            "cleo counts dan as alive"
+        ]
+    );
+}
+
+#[test]
+fn a_waking_has_one_agreement_and_one_line_for_the_writes_that_it_brings() {
+    let brought = |key, from| {
+        (
+            0,
+            event(
+                2_100,
+                "write.received",
+                json!({"key": key, "op": "set", "from": from, "by": "anti-entropy"}),
+            ),
+        )
+    };
+    let online = |member, at| (member, event(at, "converged.online", json!({"members": 2, "digest": "d"})));
+    let known = |member, keys: &[&str]| {
+        (member, event(2_700, "converged.known", json!({"members": 5, "writes": keys.len(), "keys": keys})))
+    };
+    let slept = (2, event(0, "self.slept", json!({"lasted_ms": 54_000})));
+    let waking = "cleo wakes after sleeping for 54 s, and reaches ada";
+    assert_eq!(stories(&[slept.clone(), online(0, 2_200), online(2, 2_200)]), [waking]);
+
+    let reports = [
+        slept,
+        brought("lunch", "cleo"),
+        brought("trip", "bob"),
+        online(0, 2_200),
+        online(2, 2_200),
+        known(0, &["trip"]),
+        known(2, &["todo", "trip"]),
+        (2, event(9_000, "write.local", json!({"key": "next", "op": "set"}))),
+        online(2, 9_100),
+    ];
+    assert_eq!(
+        stories(&reports),
+        [
+            waking,
+            "ada gets 2 writes of cleo and bob to lunch and trip by anti-entropy",
+            "cleo knows that 2 writes to todo and trip have reached all 5 members",
+            "cleo sets next",
+            "cleo finds that 2 members agree (digest d)"
+        ]
+    );
+}

@@ -15,6 +15,9 @@ pub(super) const EARLIER: &str = "earlier";
 /// first connection makes this node dial all members again, and brings the peer's view of them.
 const START_GRACE: Duration = Duration::from_secs(10);
 
+/// After a pause of this length, a silent member has more likely gone during the pause than after it.
+const LONG_PAUSE_MS_MIN: u64 = 5_000;
+
 /// No verdict follows a shorter silence, so such a figure has measured something else.
 const SILENCE_MIN: Duration = Duration::from_millis(100);
 
@@ -41,6 +44,8 @@ pub(super) struct Absences {
     found: BTreeMap<NodeId, Moment>,
     /// The suspects whose suspicion the default log has left out, because their link is unstable.
     unlogged: BTreeSet<NodeId>,
+    /// The end of the last pause of this process in which members may have gone unnoticed.
+    woke_at: Option<WallTime>,
 }
 
 /// What the earlier events about a member add to the line of the next one.
@@ -54,6 +59,8 @@ pub(super) struct Circumstances {
     pub(super) is_repeated: bool,
     /// This process has not seen the member go, so the line's time is not that of the fact.
     pub(super) is_earlier: bool,
+    /// The event is a suspicion of a member that hasn't answered since this machine woke up.
+    pub(super) is_after_sleep: bool,
     /// For how long the member has been missing, if that is known.
     pub(super) absence: Option<Duration>,
 }
@@ -178,10 +185,17 @@ impl Absences {
                 circumstances.is_repeated = !circumstances.is_routine && self.is_found_again(now, id);
                 circumstances.absence = self.end_absence(now, id);
             }
-            Event::Suspect { id, .. } => _ = self.begin_absence(now, id, membership),
+            Event::SelfStalled { ms, is_sleep } if *is_sleep || *ms >= LONG_PAUSE_MS_MIN => {
+                self.woke_at = Some(at)
+            }
+            Event::Suspect { id, .. } => {
+                circumstances.is_after_sleep = self.is_unseen_since_waking(node, id);
+                self.begin_absence(now, id, membership);
+            }
             Event::Stopped { id, .. } | Event::Down { id, .. } => {
                 let was_seen_online = self.known.contains(id) && !self.unheard.contains(id);
-                circumstances.is_earlier = !was_seen_online || is_long_unseen(node, id, at);
+                circumstances.is_earlier =
+                    !was_seen_online || is_long_unseen(node, id, at) || self.is_unseen_since_waking(node, id);
                 circumstances.absence = self.begin_absence(now, id, membership);
             }
             Event::Left { id, .. } | Event::Evicted { id, .. } => {
@@ -191,6 +205,10 @@ impl Absences {
             _ => {}
         }
         circumstances
+    }
+
+    fn is_unseen_since_waking(&self, node: &Node, member: &NodeId) -> bool {
+        node.gossip().kept(*member).last_seen() < self.woke_at
     }
 
     /// Whether this event is a suspicion on an unstable link, or its end.

@@ -3,6 +3,7 @@
 use super::absences::{Circumstances, EARLIER};
 use super::effect::{effect, op};
 use super::known::{Known, KnownLog};
+use super::network::NetworkLog;
 use super::separation::Separation;
 use crate::events::{LogEvent, LogLine};
 use crate::roster::Names;
@@ -74,15 +75,15 @@ impl<'a> Describer<'a> {
         }
     }
 
-    /// `relay_failure` is the reason of the last failed dial of a relay server, which its `relay.lost` takes.
     pub(super) fn membership_line(
         &self,
         event: &Membership,
         node: &Node,
         circumstances: Circumstances,
-        relay_failure: &mut Option<String>,
+        network: &mut NetworkLog,
     ) -> LogLine {
-        let Circumstances { is_new, is_routine, is_repeated, is_earlier, absence } = circumstances;
+        let Circumstances { is_new, is_routine, is_repeated, is_earlier, is_after_sleep, absence } =
+            circumstances;
         let time = is_earlier.then_some(EARLIER);
         let connection = |id| node.membership().is_refusing(id).then_some("refused");
         let line = match event {
@@ -123,6 +124,7 @@ impl<'a> Describer<'a> {
                     unverified: *unverified,
                     connection: connection(id),
                     unstable: is_routine,
+                    after_sleep: is_after_sleep,
                 }
             }
             Membership::Down { id, generation, incarnation, by, phi, unverified, .. } => {
@@ -181,12 +183,8 @@ impl<'a> Describer<'a> {
             Membership::FrameRefused { from, why } => {
                 LogEvent::FrameRefused { peer: self.name(from), lane: None, why: why.to_string() }
             }
-            Membership::RelayConnected { address, .. } => {
-                LogEvent::RelayConnected { address: address.to_string() }
-            }
-            Membership::RelayLost { address, .. } => {
-                LogEvent::RelayLost { address: address.to_string(), why: relay_failure.take() }
-            }
+            Membership::RelayConnected { id, address } => return network.connected_line(*id, address),
+            Membership::RelayLost { id, address } => return network.lost_line(id, address),
             Membership::HolePunchRequested { peer } => LogEvent::HolepunchSent { peer: self.name(peer) },
             Membership::Discovered { peer, address, is_member } => {
                 LogEvent::LanFound { peer: *peer, address: address.to_string(), known: *is_member }
@@ -200,7 +198,11 @@ impl<'a> Describer<'a> {
         };
         let is_brief =
             matches!(event, Membership::SelfStalled { ms: ..LOGGED_STALL_MS_MIN, is_sleep: false });
-        if is_routine || is_repeated || is_brief { LogLine::at(Level::Debug, line) } else { line.into() }
+        if is_routine || is_repeated || is_after_sleep || is_brief {
+            LogLine::at(Level::Debug, line)
+        } else {
+            line.into()
+        }
     }
 
     pub(super) fn gossip_line(

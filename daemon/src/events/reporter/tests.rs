@@ -566,15 +566,15 @@ fn a_member_that_was_never_seen_online_is_logged_by_its_name() {
 }
 
 #[test]
-fn an_absence_has_one_warning_and_other_members_can_read_the_suspicion() {
+fn an_absence_has_no_warning_and_other_members_can_read_the_suspicion() {
     let mut world = World::new();
     let since = world.wall();
     world.is_cut = true;
     world.run(20 * SECOND);
 
     let events = world.events(0, since);
-    let warnings = events.iter().filter(|event| event.level >= Level::Warn);
-    assert_eq!(Vec::from_iter(warnings.map(|event| event.event.as_str())), ["member.down"]);
+    assert!(events.iter().any(|event| event.is(EventKind::MemberDown)));
+    assert!(events.iter().all(|event| event.level == Level::Info), "{events:#?}");
     let suspicion = events.iter().find(|event| event.is(EventKind::MemberSuspect)).unwrap();
     assert!(crate::events::shared::is_shared(suspicion.level, &suspicion.event));
 }
@@ -871,4 +871,51 @@ fn a_brief_stall_is_not_in_the_default_log() {
         world.perform(0, Output::Event(Event::Membership(Membership::SelfStalled { ms, is_sleep: false })));
     }
     assert_eq!(world.lines(0, since), ["self.stalled lasted=2s"]);
+}
+
+#[test]
+fn the_default_log_has_no_suspicion_of_a_member_that_went_during_a_sleep() {
+    let mut world = World::new();
+    world.is_cut = true;
+    world.slept_ms = 3_600_000;
+    let morning = world.wall();
+    world.handle(CLEO, chinwag_membership::Input::Suspended { lasted: 3_600 * SECOND }.into());
+    world.run(30 * SECOND);
+    world.assert_logs(CLEO, morning, &["self.slept", "member.down"]);
+    assert!(!world.lines(CLEO, morning).concat().contains("member.suspect"));
+    let all = world.reporters[CLEO].events.backlog(Level::Debug);
+    assert!(
+        all.iter().any(|event| event.is(EventKind::MemberSuspect) && event.fields["after_sleep"] == true)
+    );
+}
+
+/// The line about a write that all have, after cleo has gone and ada has made the `later` writes.
+fn known_line_after(later: Vec<Op>) -> String {
+    let mut world = World::new();
+    world.set(0, "todo", "milk");
+    world.run(SECOND);
+    let writes = world.hosts.core(0).unwrap().gossip().replica().clock().clone();
+    world.is_cut = true;
+    world.write(0, later);
+    world.run(60 * SECOND);
+
+    let since = world.wall();
+    let cleo = world.hosts.id(CLEO);
+    let unconfirmed = world.hosts.core(0).unwrap().gossip().shown(cleo).unconfirmed().unwrap();
+    let known = Gossip::Known { writes, members: 3, behind: vec![(cleo, unconfirmed)], absent: vec![cleo] };
+    world.perform(0, Output::Event(Event::Gossip(known)));
+    world.lines(0, since).concat()
+}
+
+#[test]
+fn a_member_that_is_behind_misses_named_keys_and_no_expired_value() {
+    let set = |key: &str| Op::Set { key: key.parse().unwrap(), value: b"v".to_vec().try_into().unwrap() };
+    let brief = || Op::Leased { term: chinwag_crdt::LeaseDuration::Ms(3_000), op: Box::new(set("lock")) };
+    let line = known_line_after(vec![set("lunch"), brief()]);
+    assert!(
+        line.contains("keys=todo") && line.ends_with("behind=cleo unconfirmed=1 unconfirmed_keys=lunch"),
+        "{line}"
+    );
+    let line = known_line_after(vec![brief()]);
+    assert!(line.contains("offline=cleo") && !line.contains("behind"), "{line}");
 }

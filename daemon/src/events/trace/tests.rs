@@ -25,6 +25,7 @@ fn suspicion() -> LogEvent {
         by: "ada".into(),
         unverified: true,
         unstable: false,
+        after_sleep: false,
         connection: None,
     }
 }

@@ -8,8 +8,8 @@ use crate::ops::keys::reader;
 use chinwag_api::file::CHUNK_TIMEOUT_MS;
 use chinwag_api::file::manifest::{Child, Manifest, ManifestError};
 use chinwag_api::file::tree::{Seek, TreeCursor};
-use chinwag_api::{BlobHash, Failure, FilePutQuery, Kind, human};
-use chinwag_base::{Blob, DiskErrorKind};
+use chinwag_api::{BlobHash, DhtResponse, Failure, FilePutQuery, Kind, human};
+use chinwag_base::{Blob, DiskErrorKind, NodeId};
 use chinwag_crdt::Dot;
 use chinwag_dht::{Content, DhtError, Input, Outcome, Record, RecordKey, RecordOp, Refusal, Text};
 use chinwag_node::{Node, files};
@@ -26,11 +26,12 @@ const ATTEMPTS_MAX: u32 = 6;
 const FIRST_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 pub(super) enum StoreResult {
-    /// The blob is durable on `copies` members. The members in `refusing` had no room, and those in `silent`
+    /// The blob is durable on `copies` members, the `holders`. The members in `refusing` had no room, and those in `silent`
     /// weren't waited for. `sent_bytes` is 0 if no other member lacked the blob, and in a repeated put it
     /// then `is_only_pinned`.
     Stored {
         copies: usize,
+        holders: Vec<NodeId>,
         is_wait_met: bool,
         sent_bytes: usize,
         is_only_pinned: bool,
@@ -91,8 +92,10 @@ pub(super) async fn store(
     let (copies, is_wait_met) = replies.stored().map_err(explain)?;
     let sent_bytes = if replies.has_sent_record { len } else { 0 };
     let is_only_pinned = may_be_stored && !replies.has_sent_record;
+    let holders = replies.trace.iter().filter(|asked| asked.response == DhtResponse::Stored);
     Ok(StoreResult::Stored {
         copies,
+        holders: holders.map(|asked| asked.id).collect(),
         is_wait_met,
         sent_bytes,
         is_only_pinned,

@@ -5,6 +5,7 @@
 //! first, so that only the largest stay uncounted if the time ends.
 
 use super::blobs::{FileLabel, FileSource, read_from_disk};
+use crate::engine::file_copies::{Spread, Storers};
 use crate::engine::{Engine, State, requests};
 use chinwag_api::file::CHUNK_BYTES;
 use chinwag_api::file::manifest::{Child, Manifest};
@@ -12,6 +13,7 @@ use chinwag_api::{BlobHash, Failure, FileInfo, Kind};
 use chinwag_base::limits::CENSUS_BLOBS_MAX;
 use chinwag_base::{Moment, NodeId};
 use chinwag_dht::BlobCopies;
+use chinwag_node::files::FileVersion;
 use chinwag_os::clock;
 use chinwag_os::task::spawn_blocking;
 use futures::{StreamExt as _, stream};
@@ -32,33 +34,46 @@ const STEP_MANIFESTS_MAX: usize = 1_024;
 /// The manifests that are fetched from other members at once.
 const CONCURRENT_FETCHES: usize = 16;
 
-/// Sets the copies and holders of the files whose owners answer in time.
+/// Sets the copies and holders of the `files` whose owners answer in time. `versions` has them in the same order.
 /// Returns the names of the members that lack a blob of these files, although they own it.
-pub(super) async fn count(state: &State, files: &mut [FileInfo], time: Duration) -> BTreeSet<String> {
-    let mut count = Count::new(files);
-    // After an error or a timeout, the files that are finished keep their results.
-    let _ = timeout(time, count.run(state, clock::now() + time.saturating_sub(CENSUS_MARGIN))).await;
+pub(super) async fn count(
+    state: &State,
+    versions: &[FileVersion],
+    files: &mut [FileInfo],
+    time: Duration,
+) -> BTreeSet<String> {
+    let Ok(engine) = state.member_engine().await else { return BTreeSet::new() };
+    let count = Count::run_and_record(state, &engine, versions, time).await;
+    let found = engine.query(|node, names, _| {
+        let ids = node.membership().records().map(|record| record.id());
+        (Storers::of(node), BTreeMap::from_iter(ids.map(|id| (id, names.label(&id)))))
+    });
+    let Ok((members, names)) = found.await else { return BTreeSet::new() };
+    let named = |ids: &mut dyn Iterator<Item = &NodeId>| {
+        BTreeSet::from_iter(ids.filter_map(|id| names.get(id)).cloned())
+    };
 
-    let members: BTreeSet<NodeId> =
-        count.files.iter().flat_map(|file| &file.holders).chain(&count.lacking).copied().collect();
-    let Ok(names) = names_of(state, members).await else { return BTreeSet::new() };
-    let named = |ids: &BTreeSet<NodeId>| BTreeSet::from_iter(ids.iter().map(|id| names[id].clone()));
-    for (file, tally) in files.iter_mut().zip(&count.files) {
+    let known = engine.file_copies().lock().await;
+    for ((file, version), tally) in files.iter_mut().zip(versions).zip(&count.files) {
         file.copies = tally.copies();
         if file.copies.is_some() {
-            file.held_by = named(&tally.holders).into_iter().collect();
+            file.held_by = named(&mut tally.spread.holders().iter()).into_iter().collect();
+            file.held_offline_by =
+                named(&mut known.absent_holders(version, &members).iter()).into_iter().collect();
+            file.only_here = file.copies == Some(1) && known.is_unreplicated(version, &members);
         }
     }
-    named(&count.lacking)
+    named(&mut count.lacking.iter())
 }
 
-async fn names_of(state: &State, members: BTreeSet<NodeId>) -> Result<BTreeMap<NodeId, String>, Failure> {
-    let engine = state.member_engine().await?;
-    Ok(engine.query(move |_, names, _| members.iter().map(|id| (*id, names.label(id))).collect()).await?)
+/// Counts the copies of these files only to remember them.
+pub(crate) async fn recount(state: &State, engine: &Engine, versions: &[FileVersion]) {
+    Count::run_and_record(state, engine, versions, TIMEOUT).await;
 }
 
 /// A count in progress.
 struct Count {
+    me: NodeId,
     files: Vec<Tally>,
     /// The manifests to read, the next one last.
     unread: Vec<Branch>,
@@ -77,55 +92,71 @@ struct Branch {
 struct Tally {
     /// The manifests whose blobs aren't counted yet.
     open: usize,
-    fewest: Option<u64>,
-    holders: BTreeSet<NodeId>,
+    spread: Spread,
     is_uncertain: bool,
 }
 
 impl Tally {
-    fn add(&mut self, copies: &BlobCopies) {
+    fn add(&mut self, me: NodeId, copies: &BlobCopies) {
         self.is_uncertain |= copies.is_uncertain;
         if !copies.is_uncertain {
-            let count = copies.holders.len() as u64;
-            self.fewest = Some(self.fewest.map_or(count, |fewest| fewest.min(count)));
-            self.holders.extend(&copies.holders);
+            self.spread.add(me, &copies.holders);
         }
     }
 
+    fn is_complete(&self) -> bool {
+        self.open == 0 && !self.is_uncertain
+    }
+
     fn copies(&self) -> Option<u64> {
-        let is_complete = self.open == 0 && !self.is_uncertain;
-        self.fewest.filter(|fewest| is_complete || *fewest == 0)
+        let fewest = self.spread.fewest().filter(|fewest| self.is_complete() || *fewest == 0)?;
+        Some(fewest as u64)
     }
 }
 
 impl Count {
-    fn new(files: &[FileInfo]) -> Self {
-        let root = |(file, info): (usize, &FileInfo)| Branch {
+    fn new(me: NodeId, files: &[FileVersion]) -> Self {
+        let root = |(file, version): (usize, &FileVersion)| Branch {
             file,
-            manifest: Child { hash: info.hash, len: info.bytes },
+            manifest: Child { hash: version.hash, len: version.size },
         };
         let mut unread: Vec<Branch> = files.iter().enumerate().map(root).collect();
         unread.sort_by_key(|branch| Reverse(branch.manifest.len));
         let files = files.iter().map(|_| Tally { open: 1, ..Tally::default() }).collect();
-        Count { files, unread, lacking: BTreeSet::new() }
+        Count { me, files, unread, lacking: BTreeSet::new() }
     }
 
-    async fn run(&mut self, state: &State, until: Moment) -> Result<(), Failure> {
-        let engine = state.member_engine().await?;
+    /// Counts for up to `time`, and adds the complete results to the known copies.
+    async fn run_and_record(state: &State, engine: &Engine, files: &[FileVersion], time: Duration) -> Self {
+        let mut count = Count::new(engine.id(), files);
+        // After an error or a timeout, the files that are finished keep their results.
+        let _ =
+            timeout(time, count.run(state, engine, clock::now() + time.saturating_sub(CENSUS_MARGIN))).await;
+
+        if let Ok(members) = engine.query(|node, _, _| Storers::of(node)).await {
+            let mut known = engine.file_copies().lock().await;
+            for (file, tally) in files.iter().zip(&count.files).filter(|(_, tally)| tally.is_complete()) {
+                known.on_census(file, &members, &tally.spread);
+            }
+        }
+        count
+    }
+
+    async fn run(&mut self, state: &State, engine: &Engine, until: Moment) -> Result<(), Failure> {
         let mut step_len = STEP_MANIFESTS_MIN;
         while !self.unread.is_empty() {
             let step = self.next_step(step_len);
             step_len = (2 * step_len).min(STEP_MANIFESTS_MAX);
-            let manifests = read_manifests(state, &engine, &step).await?;
+            let manifests = read_manifests(state, engine, &step).await?;
             let mut blobs = Vec::new();
             for (branch, manifest) in step.iter().zip(manifests) {
                 self.add_manifest(*branch, manifest, &mut blobs);
             }
 
             for part in blobs.chunks(CENSUS_BLOBS_MAX) {
-                let found = census(&engine, part.iter().map(|(_, hash)| *hash).collect(), until).await?;
+                let found = census(engine, part.iter().map(|(_, hash)| *hash).collect(), until).await?;
                 for ((file, _), copies) in part.iter().zip(found) {
-                    self.files[*file].add(&copies);
+                    self.files[*file].add(self.me, &copies);
                     if !copies.is_uncertain {
                         self.lacking.extend(copies.lacking);
                     }
@@ -166,7 +197,7 @@ impl Count {
         let manifest = match manifest {
             Ok(manifest) => manifest,
             Err(Failure { kind: Kind::NoSuchKey | Kind::Inconclusive, .. }) => {
-                self.files[file].fewest = Some(0);
+                self.files[file].spread.add(self.me, &[]);
                 return;
             }
             Err(_) => {

@@ -5,6 +5,7 @@ use super::pipeline::{Pipeline, SMALL_BLOB_BYTES};
 use super::room::{self, FreeBytes};
 use super::spool::Spool;
 use super::{NAME_TIMEOUT, parse_name};
+use crate::engine::file_copies::Spread;
 use crate::engine::{Engine, State};
 use crate::ops::dht::owners::Owners;
 use crate::ops::keys::reader;
@@ -16,7 +17,7 @@ use chinwag_api::file::manifest::{Child, ManifestError};
 use chinwag_api::file::tree::TreeBuilder;
 use chinwag_api::{BlobHash, Delivery, Failure, FilePutQuery, FileStored, Kind, Room};
 use chinwag_base::limits::TTL_MS_MAX;
-use chinwag_base::{Blob, FileAttributes, FileName};
+use chinwag_base::{Blob, FileAttributes, FileName, NodeId};
 use chinwag_crdt::Op;
 use chinwag_dht::RecordKey;
 use chinwag_gossip::{Wait, Written};
@@ -57,6 +58,8 @@ pub(crate) struct Put {
     len: u64,
     sent_bytes: u64,
     fewest_copies: usize,
+    me: NodeId,
+    spread: Spread,
     /// Whether each chunk so far has met the client's wait.
     is_wait_met: bool,
     /// Whether the client waits for the online members, and then for the mail.
@@ -114,6 +117,8 @@ impl Put {
             len: 0,
             sent_bytes: 0,
             fewest_copies: usize::MAX,
+            me: engine.id(),
+            spread: Spread::default(),
             is_wait_met: true,
             awaits_mail,
             full_members: BTreeSet::new(),
@@ -229,7 +234,10 @@ impl Put {
     async fn await_oldest(&mut self) -> Result<bool, Failure> {
         match self.stores.next().await? {
             None => Ok(false),
-            Some(StoreResult::Stored { copies, is_wait_met, sent_bytes, refusing, silent, .. }) => {
+            Some(StoreResult::Stored {
+                copies, holders, is_wait_met, sent_bytes, refusing, silent, ..
+            }) => {
+                self.spread.add(self.me, &holders);
                 self.is_wait_met &= is_wait_met;
                 self.sent_bytes += sent_bytes as u64;
                 self.fewest_copies = self.fewest_copies.min(copies);
@@ -255,7 +263,10 @@ impl Put {
 
         let Naming { ops, replaced, replaced_put_by } = self.plan_naming(&engine, hash, len).await?;
         let expires = self.query.ttl_ms.map(|ms| clock::wall().plus_ms(ms).unix_ms());
-        let (written, copies) = self.write_name(ops, &owners).await?;
+        let named = self.write_name(ops, &owners).await;
+        // A file stands although its wait is not met.
+        engine.file_copies().lock().await.on_put(hash, self.me, &self.spread);
+        let (written, copies) = named?;
 
         let full_count = owners.full_count();
         let offline = owners.into_offline();

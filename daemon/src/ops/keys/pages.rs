@@ -10,7 +10,7 @@ use super::key::is_listed;
 use super::reader::{self, Scope};
 use crate::engine::Engine;
 use crate::roster::Names;
-use chinwag_api::cell::CELLS_PAGE_BYTES_MAX;
+use chinwag_api::cell::{CELLS_PAGE_BYTES_MAX, search_form};
 use chinwag_api::{Failure, Kind, Pattern, human};
 use chinwag_base::Key;
 use chinwag_base::limits::{QUERY_STEP_VALUES_MAX, VIEW_IDLE_MS_MAX, VIEWS_BYTES_MAX};
@@ -28,6 +28,8 @@ pub(super) struct PageQuery {
     pub(super) pattern: Pattern,
     /// Only keys that contain this text.
     pub(super) contains: String,
+    /// Only keys whose [`search_form`] contains this text.
+    pub(super) search: Option<String>,
     /// Only keys with concurrent values or types.
     pub(super) conflicts: bool,
     pub(super) cursor: Option<String>,
@@ -118,7 +120,7 @@ impl<T> Scan<T> {
         replica: &Replica,
         to_row: impl Fn(&View<'_>, &Key) -> Option<Row<T>>,
     ) -> Result<End, Failure> {
-        let PageQuery { pattern, contains, conflicts, limit, limit_max, .. } = &self.query;
+        let PageQuery { pattern, contains, search, conflicts, limit, limit_max, .. } = &self.query;
         let limit = limit.unwrap_or(*limit_max).clamp(1, *limit_max) as usize;
         let view = match self.view {
             Some(id) => replica.continue_view(id, pattern.prefix(), &self.start).ok_or_else(closed_view)?,
@@ -138,7 +140,8 @@ impl<T> Scan<T> {
             let mut row = None;
             // A pattern may match few of many keys, and leases may hide many, so those count too.
             let mut skipped = 0;
-            if key.as_str().contains(contains.as_str()) && is_listed(pattern, key.as_str()) {
+            let is_found = search.as_ref().is_none_or(|text| search_form(key.as_str()).contains(text));
+            if is_found && key.as_str().contains(contains.as_str()) && is_listed(pattern, key.as_str()) {
                 skipped = replica.skipped_values(&key);
                 let is_full = self.items.len() == limit || self.bytes >= CELLS_PAGE_BYTES_MAX;
                 let is_wanted = !conflicts || replica.shows_conflict(&key);

@@ -59,7 +59,8 @@ pub(crate) async fn list(state: &State, key: &str, field: &[String]) -> Result<P
         // A key that has changed its type has both. Values and edits each keep their own order.
         let mut position = current.len();
         for edit in edits {
-            let newer = writes[position..].iter().take_while(|write| write.at_unix_ms > edit.write.at_unix_ms);
+            let newer =
+                writes[position..].iter().take_while(|write| write.at_unix_ms > edit.write.at_unix_ms);
             position += newer.count();
             writes.insert(position, edit.write);
             position += 1;
@@ -98,12 +99,14 @@ fn siblings(content: &KeyContent) -> &[Sibling] {
 
 fn no_values_failure(key: &Key, content: Option<&KeyContent>, fields: &[Key], is_recording: bool) -> Failure {
     let failure = match content.and_then(KeyContent::kind) {
-        Some(kind) => Failure::new(Kind::WrongKind, format!("{key} is a {}", kind.as_str()))
-            .because(match (is_recording, kind) {
-                (false, _) => NOT_RECORDING,
-                (true, chinwag_crdt::Kind::Map) => "a map has a history for each field",
-                (true, _) => "this member has recorded no change of it; another member may have",
-            }),
+        Some(kind) => Failure::new(Kind::WrongKind, format!("{key} is a {}", kind.as_str())).because(match (
+            is_recording,
+            kind,
+        ) {
+            (false, _) => NOT_RECORDING,
+            (true, chinwag_crdt::Kind::Map) => "a map has a history for each field",
+            (true, _) => "this member has recorded no change of it; another member may have",
+        }),
         None => Failure::new(Kind::NoSuchKey, format!("no such key: {key}")).because(
             match (is_recording, fields) {
                 (false, _) => NOT_RECORDING,

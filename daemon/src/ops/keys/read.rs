@@ -234,13 +234,24 @@ pub(crate) async fn cells(state: &State, query: CellsQuery) -> Result<Cells, Fai
 
 /// Like [`cells`], but reads from the given engine, so that a caller gets all pages from the same engine.
 pub(crate) async fn cells_of(engine: &Engine, query: CellsQuery) -> Result<Cells, Failure> {
-    let CellsQuery { pattern, contains, conflicts, siblings, includes, limit, cursor, token, timeout_ms } =
-        query;
+    let CellsQuery {
+        pattern,
+        contains,
+        search,
+        conflicts,
+        siblings,
+        includes,
+        limit,
+        cursor,
+        token,
+        timeout_ms,
+    } = query;
     let pattern = parse_pattern(pattern.as_deref())?;
     wait_until_visible(engine, token.as_ref(), timeout_ms).await?;
 
     let contains = contains.unwrap_or_default();
-    let query = PageQuery { pattern, contains, conflicts, cursor, limit, limit_max: CELLS_PAGE_MAX };
+    let search = search.as_deref().map(chinwag_api::cell::search_form);
+    let query = PageQuery { pattern, contains, search, conflicts, cursor, limit, limit_max: CELLS_PAGE_MAX };
     let to_row = move |view: &View<'_>, names: &Names, key: &Key| {
         let KeyRead { content, version, expiries, increments } = view.read(key)?;
         let includes = increments.as_ref().filter(|_| includes).map(writes_token);
@@ -264,8 +275,15 @@ pub(crate) async fn keys(state: &State, query: KeysQuery) -> Result<Keys, Failur
     let pattern = parse_pattern(pattern.as_deref())?;
     wait_until_visible(&engine, token.as_ref(), timeout_ms).await?;
 
-    let query =
-        PageQuery { pattern, contains: String::new(), conflicts, cursor, limit, limit_max: KEYS_PAGE_MAX };
+    let query = PageQuery {
+        pattern,
+        contains: String::new(),
+        search: None,
+        conflicts,
+        cursor,
+        limit,
+        limit_max: KEYS_PAGE_MAX,
+    };
     let to_row = |view: &View<'_>, _: &Names, key: &Key| {
         let item = KeyRow { kind: kind_of(&view.kinds(key))?, key: key.to_string() };
         Some(Row { item, bytes: 0, values: 1 })

@@ -135,6 +135,7 @@ fn dial_failure_name(why: &DialFailure) -> &'static str {
         DialFailure::TimedOut => "timed_out",
         DialFailure::Denied(_) => "denied",
         DialFailure::Busy => "busy",
+        DialFailure::Reset => "reset",
         DialFailure::WrongPeer => "wrong_peer",
         DialFailure::Other => "other",
     }

@@ -3,7 +3,7 @@
 use crate::engine::authorizer::format_eviction;
 use crate::engine::problem::ProblemKind;
 use crate::engine::{Engine, State, awaited};
-use crate::ops::files::named_files;
+use crate::ops::files::{named_files, unreplicated};
 use crate::ops::keys::reader;
 use crate::ops::members::{isolation_problem, namesakes};
 use crate::ops::overlay;
@@ -87,6 +87,7 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
         digest: stats.digest,
         in_sync: stats.in_sync,
         only_here: stats.unreplicated_writes,
+        unreplicated_files: unreplicated(&engine).await?,
         behind: stats.missing_writes,
         transfer: stats.transfer,
         receiving: receiving(&engine).await?,

@@ -79,6 +79,8 @@ pub enum EventRule {
     Unlimited,
     /// It ends the state that this warning has begun, and is kept for as long as a warning.
     Ends(EventKind),
+    /// It is kept for as long as a warning, although no person needs to act.
+    Lasting,
     /// It reports the arrival of what its author has logged as this event, so a folded log joins the two.
     ReceiptOf(EventKind),
     /// Unless it has an author or a detour, the member that logs it is the author.
@@ -118,7 +120,7 @@ pub enum FieldRole {
     Detour,
     /// The digest of the state.
     State,
-    /// The event is at `debug` only because it repeats, so a hook still runs for it.
+    /// The event is at `debug` only because it is expected, so a hook still runs for it.
     Routine,
     /// Members that report the same fact may differ in it, as in any duration.
     Measured,

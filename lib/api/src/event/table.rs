@@ -4,6 +4,8 @@
 //! [`Sharing`], and its [`EventRule`]s. Each field is `shared` with the other members or `private`, and has a
 //! type and its [`FieldRole`]s. The log prints the fields in this order. The row's comment is for the book.
 //!
+//! An event is a warning only if a person should act. What a laptop meets on a normal day is `info` or `debug`.
+//!
 //! People read an everyday event as a sentence, which is in `lib/api/src/log/sentence.rs`.
 //!
 //! Keep a field private if it has an invite, a path, a setting, a value, or the free text of an error.
@@ -55,7 +57,7 @@ events! {
     };
     /// A member is found after a start, or is back after being `away`. This daemon may have that from another
     /// member, which vouches for a silent member until its verdict.
-    MemberAlive = "member.alive", Membership, Info | Debug, Shared [RunsHook, CommonFact, Ends(MemberDown)] {
+    MemberAlive = "member.alive", Membership, Info | Debug, Shared [RunsHook, CommonFact, Lasting] {
         shared name: String [Subject],
         shared id: NodeId [Id],
         private incarnation: Option<u64> [Measured],
@@ -72,13 +74,13 @@ events! {
         private id: NodeId [Id],
     };
     /// A member, or this daemon, has had other IP addresses for two seconds.
-    MemberMoved = "member.moved", Membership, Info, Private [RunsHook, CommonFact] {
+    MemberMoved = "member.moved", Membership, Debug, Private [RunsHook, CommonFact] {
         private name: String [Subject],
         private addresses: Vec<String>,
         private id: NodeId [Id],
     };
     /// A member is suspected: `by` this member, with this phi; `debug`, like its end, while the link is
-    /// `unstable`.
+    /// `unstable`. With `after_sleep` it is `debug` too: the member hasn't answered since this machine woke up.
     MemberSuspect = "member.suspect", Membership, Info | Debug, Shared [RunsHook, CommonFact] {
         shared name: String [Subject],
         shared id: NodeId [Id],
@@ -88,13 +90,14 @@ events! {
         shared by: String [Measured],
         shared unverified: bool [IfSet],
         private unstable: bool [Routine, IfSet],
+        private after_sleep: bool [Routine, IfSet],
         shared connection: Option<Word> [Measured],
     };
     /// A member is declared down after being `silent`; `unverified` if too few other members could confirm
     /// that. With `connection=refused`, its address has refused a connection of this daemon or of a prober,
     /// so phi rises without a wait. With `before_start`, it was online when this daemon last ran, and has not
     /// answered since, while others have. `debug` if this absence was logged already.
-    MemberDown = "member.down", Membership, Warn | Debug, Shared [RunsHook, CommonFact] {
+    MemberDown = "member.down", Membership, Info | Debug, Shared [RunsHook, CommonFact, Lasting] {
         shared name: String [Subject],
         shared id: NodeId [Id],
         private incarnation: Option<u64> [Measured],
@@ -123,7 +126,7 @@ events! {
         private id: NodeId [Id],
     };
     /// A member was shut down; it stays a member.
-    MemberStopped = "member.stopped", Membership, Info, Shared [RunsHook, CommonFact] {
+    MemberStopped = "member.stopped", Membership, Info, Shared [RunsHook, CommonFact, Lasting] {
         shared name: String [Subject],
         shared id: NodeId [Id],
         shared time: Option<Word>,
@@ -138,7 +141,7 @@ events! {
         shared role: Role,
     };
     /// An admin has evicted a member.
-    MemberEvicted = "member.evicted", Membership, Warn, Shared [RunsHook, CommonFact] {
+    MemberEvicted = "member.evicted", Membership, Info, Shared [RunsHook, CommonFact, Lasting] {
         shared name: String [Subject],
         shared by: String,
     };
@@ -330,7 +333,8 @@ events! {
     /// Each of the `members` has had these `writes` on its disk, although some member is offline now. The
     /// writes are `from` these members, to these `keys` and to the `lists` of files or services, and the oldest
     /// has taken up to `after`, by its writer's clock, as far as this daemon still knows. The members `behind`
-    /// aren't known to have up to `unconfirmed` other writes. If there are none, the line has the members that
+    /// aren't known to have up to `unconfirmed` other writes, to `unconfirmed_keys` and `unconfirmed_lists`. A
+    /// value that has expired doesn't count. If no member is behind, the line has the members that
     /// are `offline`, and `unseen` for up to this time. `debug` after a mere expiry.
     ConvergedKnown = "converged.known", Gossip, Info | Debug, Shared {
         shared members: usize,
@@ -341,6 +345,8 @@ events! {
         shared after_ms: Option<Duration>,
         shared behind: MemberNames,
         shared unconfirmed: u64 [IfSet],
+        shared unconfirmed_keys: Vec<String> [IfSet],
+        shared unconfirmed_lists: Vec<Word> [IfSet],
         shared offline: MemberNames,
         shared unseen_ms: Option<Duration>,
     };
@@ -434,14 +440,14 @@ events! {
     /// `from` to `to`.
     WritesSkipped = "writes.skipped", Gossip, Warn, Redacted { private from: u64, private to: u64 };
     /// A peer sent more entries than the queue holds; the rest is fetched later.
-    EntriesDropped = "entries.dropped", Gossip, Warn, Redacted {
-        shared peer: String [Peer],
+    EntriesDropped = "entries.dropped", Gossip, Debug, Private {
+        private peer: String [Peer],
         private entries: usize,
     };
     /// Letters with this `count` of new writes, or with all that is missing of these `files`, wait for a member (`to`)
     /// at the `carrier`: a relay's address, or `folder`.
     MailLeft = "mail.left", Gossip, Info, Shared {
-        shared to: String [Peer],
+        shared to: String [Subject],
         shared count: u64 [IfSet],
         shared files: Vec<String> [Keys, IfSet],
         shared carrier: String,
@@ -463,13 +469,13 @@ events! {
     /// Mail can't bring all writes that `peer` lacks, or with `behind` that this daemon lacks. Both must be online
     /// together once.
     MailMustMeet = "mail.must_meet", Gossip, Warn, Shared { shared peer: String [Peer], shared behind: bool [IfSet] };
-    /// A `carrier` of mail fails, and why; `info` if it is only absent or silent.
-    MailInterrupted = "mail.interrupted", Gossip, Warn | Info, Shared {
+    /// A `carrier` of mail fails, and why; `info` if a folder is only absent or silent, and `debug` if a relay is.
+    MailInterrupted = "mail.interrupted", Gossip, Warn | Info | Debug, Shared {
         shared carrier: String [Subject],
         shared why: String,
     };
-    /// That carrier works again.
-    MailRestored = "mail.restored", Gossip, Info, Shared [Ends(MailInterrupted)] {
+    /// That carrier works again; `debug` if its failure was.
+    MailRestored = "mail.restored", Gossip, Info | Debug, Shared [Ends(MailInterrupted)] {
         shared carrier: String [Subject],
     };
     /// The `--on-member` command failed, with the first line of its standard error.
@@ -489,6 +495,12 @@ events! {
     FileReceived = "file.received", Dht, Info, Shared {
         shared name: String [Subject, Keys],
         shared bytes: u64,
+    };
+    /// This daemon has learned that `count` `files` that it has put are on all their `owners`.
+    FileReplicated = "file.replicated", Dht, Info, Shared {
+        shared files: Vec<String> [Keys],
+        shared count: usize,
+        shared owners: usize,
     };
     /// This daemon has [adopted](../files.md#chunks-without-an-index) `blobs` of a file.
     FileAdopted = "file.adopted", Dht, Info, Shared {
@@ -639,15 +651,24 @@ events! {
         shared by: Option<Word> [Detour, Detail(1)],
     };
     /// That relay is removed.
-    RelayRemoved = "relay.removed", Net, Info, Shared [LoggedByAuthor] {
+    RelayRemoved = "relay.removed", Net, Info, Shared [LoggedByAuthor, Ends(RelayUnreachable)] {
         shared address: String [Subject],
         shared from: Option<String> [Author],
         shared by: Option<Word> [Detour, Detail(1)],
     };
-    /// This daemon is connected to a relay: for the first time since its start, or after `relay.lost`.
-    RelayConnected = "relay.connected", Net, Info, Shared { shared address: String [Subject] };
+    /// This daemon is connected to a relay: for the first time since its start, or after `relay.unreachable`.
+    /// `debug` after a mere `relay.lost`.
+    RelayConnected = "relay.connected", Net, Info | Debug, Shared [Ends(RelayUnreachable)] {
+        shared address: String [Subject],
+    };
     /// A dial of a relay has failed, and why. Logged once, and the daemon keeps trying.
-    RelayLost = "relay.lost", Net, Info, Redacted {
+    RelayLost = "relay.lost", Net, Debug, Private {
+        private address: String [Subject],
+        private why: Option<String>,
+    };
+    /// A relay has been unreachable for a minute in which this machine was awake and had a network.
+    /// `chinwag doctor` says whether the relay or that network is at fault.
+    RelayUnreachable = "relay.unreachable", Net, Warn, Redacted {
         shared address: String [Subject],
         private why: Option<String>,
     };
@@ -673,8 +694,9 @@ events! {
     /// On a relay: it has closed all connections.
     RelayStopped = "relay.stopped", Net, Info, Private;
     /// This machine has `lost` or `gained` addresses; members are dialled anew. With `no_route`, it now has no
-    /// default route, and no route to any member on another machine.
-    NetworkChanged = "network.changed", Net, Info, Shared {
+    /// default route, and no route to any member on another machine. Only that and its end are `info`, and not
+    /// just after a sleep.
+    NetworkChanged = "network.changed", Net, Debug | Info, Shared {
         shared lost: Vec<String> [IfSet],
         shared gained: Vec<String> [IfSet],
         shared no_route: bool [IfSet],

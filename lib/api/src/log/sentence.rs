@@ -18,13 +18,14 @@
 
 mod convergence;
 mod fact;
+pub mod story;
 
 pub use fact::{Reporters, SUBJECTS};
 
 use crate::NodeEvent;
 use crate::english;
 use crate::event::{EventKind, Field, LoggedOp};
-use convergence::{converged, converged_known, converged_online};
+use convergence::{converged, converged_known, converged_online, named_writes};
 use fact::{Fact, Names, clause, counted, split_words, unbroken};
 
 /// The words of an event's sentence; `None` if the event has none. With `upper_bounds`, each duration is the
@@ -47,6 +48,7 @@ pub(super) fn words(event: &NodeEvent, reporters: &Reporters, upper_bounds: bool
         EventKind::SelfStalled => self_stalled(fact),
         EventKind::SelfSlept => self_slept(fact),
         EventKind::NetworkChanged => network_changed(fact),
+        EventKind::RelayUnreachable => relay_unreachable(fact),
         EventKind::WriteLocal => write_local(fact),
         EventKind::WriteReceived | EventKind::WriteTransferred => write_received(fact),
         EventKind::Writes => writes(fact),
@@ -54,6 +56,7 @@ pub(super) fn words(event: &NodeEvent, reporters: &Reporters, upper_bounds: bool
         EventKind::RecordReceived => record_received(fact),
         EventKind::RecordRemoved => record_removed(fact),
         EventKind::RecordLookup => record_lookup(fact),
+        EventKind::FileReplicated => file_replicated(fact),
         EventKind::Conflict => conflict(fact, "values", &fact.keys()),
         EventKind::RecordConflict => conflict(fact, "values", &fact.records()),
         EventKind::FileConflict => conflict(fact, "versions", &fact.files()),
@@ -143,7 +146,9 @@ fn evidence(fact: &Fact) -> String {
     let refused = fact.says("connection", "refused").then(|| "connection refused".to_owned());
     let accuser = fact.name("by").filter(|_| !fact.is_reporter("by"));
     let whose = accuser.map_or_else(String::new, |accuser| format!("{accuser}'s "));
-    notes([refused, fact.phi().map(|phi| unbroken(&format!("{whose}phi {phi:.1}")))])
+    let phi = fact.phi("phi").map(|phi| unbroken(&format!("{whose}phi {phi:.1}")));
+    let suspicion = fact.phi(story::SUSPECTED_PHI).map(|phi| unbroken(&format!("suspected at phi {phi:.1}")));
+    notes([refused, phi, suspicion])
 }
 
 fn member_moved(fact: &Fact) -> String {
@@ -197,11 +202,37 @@ fn self_joined(fact: &Fact) -> String {
 }
 
 fn self_stalled(fact: &Fact) -> String {
-    format!("{} again after a pause{}", fact.reporters_do("run"), clause(" of ", fact.duration("lasted_ms")))
+    let lasted = clause(" of ", fact.duration("lasted_ms"));
+    waking(fact, format!("{} again after a pause{lasted}", fact.reporters_do("run")))
 }
 
 fn self_slept(fact: &Fact) -> String {
-    format!("{} after sleeping{}", fact.reporters_do("wake"), clause(" for ", fact.duration("lasted_ms")))
+    let lasted = clause(" for ", fact.duration("lasted_ms"));
+    waking(fact, format!("{} after sleeping{lasted}", fact.reporters_do("wake")))
+}
+
+/// Continues the sentence about the end of a pause with the fields of its [`story`].
+fn waking(fact: &Fact, beginning: String) -> String {
+    let reporters = fact.reporters();
+    let mut parts = vec![beginning];
+    parts.extend(match (fact.names(story::REACHED), fact.names(story::UNREACHED)) {
+        (Some(reached), unreached) => {
+            Some(format!("{} {reached}{}", reporters.verb("reach"), clause(" but not ", unreached)))
+        }
+        (None, unreached) => unreached.map(|unreached| format!("can't reach {unreached}")),
+    });
+    parts.extend(fetched(fact).map(|writes| format!("{} {writes}", reporters.verb("get"))));
+    // The parts have lists of their own, so a comma precedes the last one.
+    match &parts[..] {
+        [first @ .., last] if !first.is_empty() => format!("{}, and {last}", first.join(", ")),
+        _ => parts.concat(),
+    }
+}
+
+/// The writes of a [`story`], as in `2 writes of ada and bob to lunch and trip by mail`.
+fn fetched(fact: &Fact) -> Option<String> {
+    let writes = named_writes(fact, Some(fact.number(story::WRITES)?));
+    Some(writes + &clause(" by ", fact.name(story::DETOUR)))
 }
 
 fn network_changed(fact: &Fact) -> String {
@@ -217,6 +248,11 @@ fn network_changed(fact: &Fact) -> String {
     let result =
         if fact.is_set("no_route") { "have no route to any other member" } else { "dial the others again" };
     format!("{change}, and {}", reporters.verb(result))
+}
+
+fn relay_unreachable(fact: &Fact) -> String {
+    let outage = format!("{} not reached {} for a minute", fact.reporters_do("have"), fact.relays());
+    format!("{outage}, although a network is there; try: {}", unbroken("chinwag doctor"))
 }
 
 fn addresses(addresses: &Names) -> String {
@@ -252,6 +288,9 @@ fn receivers(fact: &Fact, verb: &str) -> String {
 }
 
 fn write_received(fact: &Fact) -> String {
+    if let Some(writes) = fetched(fact) {
+        return format!("{} {writes}", fact.reporters_do("get"));
+    }
     let (noun, preposition) = match fact.op() {
         Some(LoggedOp::Del) => ("delete", "of"),
         Some(LoggedOp::Incr) => ("increment", "of"),
@@ -346,6 +385,23 @@ fn record_lookup(fact: &Fact) -> String {
     format!("{reporters} {}{failure}{notes}", english::list(&steps))
 }
 
+// Files
+
+fn file_replicated(fact: &Fact) -> String {
+    let names = fact.list("files");
+    let files = match fact.number("count") {
+        Some(1) => format!("the file{} has", clause(" ", names)),
+        Some(count) => format!("{}{} have", counted(count, "file"), notes([names])),
+        None => "files have".to_owned(),
+    };
+    let owners = match fact.number("owners") {
+        Some(2) => "both owners".to_owned(),
+        Some(count @ 3..) => format!("all {}", counted(count, "owner")),
+        _ => "all owners".to_owned(),
+    };
+    format!("{} that {files} reached {owners}", fact.reporters_do("know"))
+}
+
 // Conflicts
 
 fn conflict(fact: &Fact, contents: &str, of: &str) -> String {
@@ -438,7 +494,7 @@ fn mail_left(fact: &Fact) -> String {
         true => " in the folder for mail".to_owned(),
         false => clause(" at ", fact.name("carrier")),
     };
-    format!("{} {content}{}{place}", each_does(fact, "leave"), clause(" for ", fact.name("to")))
+    format!("{} {content} for {}{place}", each_does(fact, "leave"), fact.members())
 }
 
 fn mail_must_meet(fact: &Fact) -> String {

@@ -505,6 +505,11 @@ impl Outbox {
         })
     }
 
+    pub(super) fn lacked_files(&self) -> Option<BTreeSet<FileName>> {
+        let FileProgress { left, unsent, .. } = self.chunks.progress.as_ref()?;
+        Some(left.iter().chain(unsent).cloned().collect())
+    }
+
     /// Whether [`Outbox::files`] describes this version of the inventory.
     pub(super) fn follows(&self, version: Option<u64>) -> bool {
         version.is_some() && self.chunks.chosen_for.map(|(chosen_for, _)| chosen_for) == version

@@ -10,6 +10,7 @@ use chinwag_base::{FileName, NodeId};
 use chinwag_crdt::Clock;
 use chinwag_gossip::Gossip;
 use chinwag_membership::Membership;
+use std::collections::BTreeSet;
 
 /// The better ones sort first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -157,6 +158,20 @@ impl MailView<'_> {
         self.selected_files(member, |other| other == name).0
     }
 
+    /// The files of this node that `member` lacks by its last note. `None` without a note, or while this node is
+    /// still looking at its files.
+    pub fn lacked_files(self, member: NodeId) -> Option<BTreeSet<FileName>> {
+        let outboxes = self.mail.clients.values().filter_map(|client| client.outbox(member));
+        let current =
+            outboxes.filter(|outbox| self.carries_files() && outbox.follows(self.inventory_version()));
+        current.filter_map(|outbox| outbox.lacked_files()).min_by_key(BTreeSet::len)
+    }
+
+    /// `None` while the inventory doesn't have all files, because it follows a new one only after a pause.
+    fn inventory_version(self) -> Option<u64> {
+        self.mail.inventory.version().filter(|_| self.mail.inventory.has_scanned(self.gossip.replica()))
+    }
+
     fn selected_files(
         self,
         member: NodeId,
@@ -169,9 +184,7 @@ impl MailView<'_> {
             return (Whereabouts::OnlyHere(self.obstacle().unwrap_or(Obstacle::TooManyMembers)), Vec::new());
         }
 
-        // The inventory follows a new file only after a pause.
-        let version =
-            self.mail.inventory.version().filter(|_| self.mail.inventory.has_scanned(self.gossip.replica()));
+        let version = self.inventory_version();
         let on = |carrier: Carrier, client: &Client| {
             let outbox = client.outbox(member).filter(|outbox| outbox.follows(version));
             match outbox.and_then(|outbox| outbox.files(&is_selected)) {

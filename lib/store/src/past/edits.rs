@@ -56,7 +56,9 @@ impl EditKind {
             _ if change.is_expiry => return Vec::new(),
             ChangeKind::Incremented { by, total } => EditKind::Counted { by: *by, total: *total },
             ChangeKind::Reset { .. } => EditKind::Deleted,
-            ChangeKind::Deleted { kind: Kind::Set, was, .. } if !change.has_lease && was.len() < PAST_EDITS_MAX => {
+            ChangeKind::Deleted { kind: Kind::Set, was, .. }
+                if !change.has_lease && was.len() < PAST_EDITS_MAX =>
+            {
                 return was.iter().cloned().map(EditKind::Removed).collect();
             }
             // A transfer doesn't show whether the elements have merely expired.
@@ -210,7 +212,12 @@ impl Edits {
     }
 
     /// The edits of `key`, newest first.
-    pub(super) fn writes(&self, key: &Key, now: WallTime, name: impl Fn(&NodeId) -> String) -> Vec<TimedWrite> {
+    pub(super) fn writes(
+        &self,
+        key: &Key,
+        now: WallTime,
+        name: impl Fn(&NodeId) -> String,
+    ) -> Vec<TimedWrite> {
         let describe = |edit: &Edit| {
             let write = PastWrite {
                 back: None,

@@ -74,10 +74,7 @@ fn busy_keys_and_bulk_writes_displace_only_their_own_values() {
     for past in [past, open(&dir)] {
         assert_eq!(writes(&past, 0, "notes"), ["second", "first"]);
         assert_eq!(writes(&past, 0, "later"), ["del", "typo"]);
-        assert!(
-            lock(&past.0.memory).values.all().map(|(value, _)| value.bytes()).sum::<usize>()
-                <= PAST_BYTES_MAX
-        );
+        assert!(lock(&past.0.memory).values.rows().map(|row| row.bytes()).sum::<usize>() <= PAST_BYTES_MAX);
     }
     assert!(file(&dir).len() <= FILE_BYTES_MAX);
 }
@@ -86,7 +83,7 @@ fn busy_keys_and_bulk_writes_displace_only_their_own_values() {
 fn a_bulk_write_is_stored_whole_until_half_of_the_room_is_in_use() {
     let dir = tempfile::tempdir().unwrap();
     let past = open(&dir);
-    let stored = || lock(&past.0.memory).values.all().count();
+    let stored = || lock(&past.0.memory).values.count();
     for n in 0..10_000 {
         replace(&past, 0, &format!("first/{n}"), "old", None);
     }
@@ -410,7 +407,13 @@ fn edits(member: &Member, key: &str) -> Vec<String> {
         chinwag_api::AppliedOp::Incr { by, count } => format!("incr {} to {}", by.0, count.0),
         what => format!("{what}{}", what.value().map_or(String::new(), |value| format!(" {value}"))),
     };
-    member.past.edits(&key.parse().unwrap(), member.now, NodeId::short).into_iter().rev().map(describe).collect()
+    member
+        .past
+        .edits(&key.parse().unwrap(), member.now, NodeId::short)
+        .into_iter()
+        .rev()
+        .map(describe)
+        .collect()
 }
 
 fn add(key: &str, element: &str) -> Op {

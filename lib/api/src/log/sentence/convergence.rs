@@ -29,12 +29,12 @@ pub(super) fn converged_known(fact: &Fact) -> String {
     let count = fact.number("writes");
     let have = if count == Some(1) { "has" } else { "have" };
     let within = clause(", within ", fact.exact_duration("after_ms"));
-    let reached = format!("{} {have} reached {}{within}", known_writes(fact, count), all_members(fact));
+    let reached = format!("{} {have} reached {}{within}", named_writes(fact, count), all_members(fact));
     format!("{} that {reached}{}", fact.reporters_do("know"), still_missing(fact))
 }
 
 /// `ada's write to todo`, `3 writes of ada and bob to todo, lunch and the list of files`, or `3 writes`.
-fn known_writes(fact: &Fact, count: Option<u64>) -> String {
+pub(super) fn named_writes(fact: &Fact, count: Option<u64>) -> String {
     let writes = count.map_or("writes".to_owned(), |count| counted(count, "write"));
     let writes = match fact.names("from") {
         Some(authors) if authors.is_plural() => format!("{writes} of {authors}"),
@@ -42,13 +42,27 @@ fn known_writes(fact: &Fact, count: Option<u64>) -> String {
         Some(author) => format!("{author}'s {writes}"),
         None => writes,
     };
-    let mut targets = fact.keys_of_summary("keys");
-    targets.extend(fact.names("lists").map(|lists| format!("the list of {lists}")));
-    writes + &clause(" to ", (!targets.is_empty()).then(|| english::list(&targets)))
+    writes + &clause(" to ", targets(fact, "keys", "lists"))
+}
+
+/// `todo, lunch and the list of files`, from these two fields.
+fn targets(fact: &Fact, keys: &str, lists: &str) -> Option<String> {
+    let mut targets = fact.keys_of_summary(keys);
+    targets.extend(fact.names(lists).map(|lists| format!("the list of {lists}")));
+    (!targets.is_empty()).then(|| english::list(&targets))
 }
 
 fn still_missing(fact: &Fact) -> String {
     if let Some(behind) = fact.names("behind") {
+        if let Some(targets) = targets(fact, "unconfirmed_keys", "unconfirmed_lists") {
+            let writes = match fact.number("unconfirmed") {
+                // Several members may each lack other writes.
+                _ if behind.is_plural() => "all writes",
+                Some(1) => "the write",
+                _ => "the writes",
+            };
+            return format!(". {} not known to have {writes} to {targets}", behind.doing("be"));
+        }
         // `unconfirmed` is the highest number among these members.
         let bound = if behind.is_plural() { "up to " } else { "" };
         let writes =

@@ -186,6 +186,10 @@ impl Fact<'_> {
         self.subjects_called("file")
     }
 
+    pub(super) fn relays(&self) -> String {
+        self.subjects_called("relay")
+    }
+
     /// The number of events that share the line, as far as grammar needs it: `color×3` counts as two.
     pub(super) fn subject_count(&self) -> usize {
         self.items(SUBJECTS).iter().map(|subject| 1 + usize::from(subject.contains('×'))).sum()
@@ -244,8 +248,8 @@ impl Fact<'_> {
         self.get(field)?.as_u64()
     }
 
-    pub(super) fn phi(&self) -> Option<f64> {
-        self.get("phi")?.as_f64().filter(|phi| (0.0..PHI_MAX).contains(phi))
+    pub(super) fn phi(&self, field: &str) -> Option<f64> {
+        self.get(field)?.as_f64().filter(|phi| (0.0..PHI_MAX).contains(phi))
     }
 
     /// `7 s`, or in a folded line `at most 7 s`.

@@ -38,8 +38,11 @@ fn the_examples_have_their_sentences() {
         let kind = EventKind::from_name(name).unwrap();
         let event = event(kind, serde_json::from_str(fields).unwrap());
 
-        let is_declared =
-            |name: &String| name == SUBJECTS || event.declared_fields().any(|it| it.name() == name);
+        let is_declared = |name: &String| {
+            name == SUBJECTS
+                || story::FIELDS.contains(&name.as_str())
+                || event.declared_fields().any(|it| it.name() == name)
+        };
         assert!(event.fields.keys().all(is_declared), "{example:?}");
         assert_eq!(sentence(&event, &Reporters { names, others }), example[1].trim_start());
         kinds.push(kind);
@@ -77,10 +80,10 @@ impl Scene {
             "members" => json!(self.members.len()),
             "of" => json!(self.members.len() + self.subjects.len()),
             "local" | "received" | "transferred" | "sent" | "copied" | "count" | "asked" | "suppressed"
-            | "others" | "writes" | "unconfirmed" => {
+            | "others" | "writes" | "unconfirmed" | "owners" => {
                 json!(self.subjects.len())
             }
-            "unverified" | "before_start" | "unstable" | "no_route" => json!(true),
+            "unverified" | "before_start" | "unstable" | "after_sleep" | "no_route" => json!(true),
             "unchanged" | "overwritten" | "survives" => json!(true),
             "finished" => json!(false),
             "field" => json!(["a", "b"]),
