@@ -3,7 +3,9 @@
 //! Each test starts one browser. Without Chromium the tests are skipped, except in CI.
 
 mod driver;
+mod firefox;
 mod moments;
+mod past;
 mod search;
 mod small_faults;
 
@@ -362,7 +364,8 @@ async fn check_summaries(browser: &mut Browser) {
     }
 }
 
-/// Checks the page's history of a daemon that has started in second 20 of a minute that is over.
+/// Checks the page's history of a daemon that has started in second 20 of a minute that is over. That minute says
+/// nothing about the seconds before the start.
 async fn check_first_minute(browser: &mut Browser) {
     let script = r#"import('/history.js').then(({ History, outages, stateOf }) => {
         const [SYNC, DOWN] = [0x30, 0x60];
@@ -382,7 +385,7 @@ async fn check_first_minute(browser: &mut Browser) {
             outages: outages(history, history.seconds, 5900, 6070).map(({ t, end }) => [t, end]),
         };
     })"#;
-    let expected = json!({"before": ["sync", "blank", "down"], "outages": [[6030, 6040]]});
+    let expected = json!({"before": ["blank", "blank", "blank"], "outages": [[6030, 6040]]});
     assert_eq!(browser.evaluate(script).await, expected);
 }
 

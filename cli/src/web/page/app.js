@@ -55,6 +55,8 @@ const page = {
   argument: null,
   /** The text in the filter of the keys. */
   filter: "",
+  /** Whether Enter was pressed in that filter, so that its first match is opened when it is known. */
+  isFilterEntered: false,
   /** The text in the field for a record of the DHT. */
   recordFilter: "",
   /** The values that each member of a lab reported last, by name. `isStale` if it did not answer the latest request. */
@@ -223,7 +225,6 @@ function route() {
   return isKnown ? { name, screen: SCREENS[name] } : { name: "", screen: now };
 }
 
-let shape;
 function draw() {
   const { name, screen } = route();
   const main = document.getElementById("main");
@@ -240,9 +241,20 @@ function draw() {
   const title = [brief(heading), status?.overlay?.name].filter(Boolean).join(" · ");
   // In a title nothing isolates a value that changes the direction of text.
   document.title = title.replace(/[\u202a-\u202e\u2066-\u2069]/g, "");
-  // Reading a width lays out the page, so it is read only when it can have changed.
-  const next = `${name} ${innerWidth} ${main.querySelector(".strip") != null}`;
-  if (next !== shape) measure(main, next);
+  observeWidths(main);
+}
+
+/** The elements that give `page` its widths, by the name of the width. */
+let measured = {};
+const widths = new ResizeObserver(measure);
+
+/** A redraw may replace these elements, and any content may widen a column beside them. */
+function observeWidths(main) {
+  const next = { wide: main, width: main.querySelector("td.time"), last: main.querySelector("td.last") };
+  if (Object.entries(next).every(([name, node]) => measured[name] === node)) return;
+  measured = next;
+  widths.disconnect();
+  for (const node of Object.values(next)) if (node) widths.observe(node);
 }
 
 /** For a user that comes from a past moment to a screen that has only the present. */
@@ -272,17 +284,15 @@ function bar(screen, status) {
   );
 }
 
-function measure(main, next) {
-  shape = next;
+function measure() {
   const inside = (node) => {
     const { paddingLeft, paddingRight } = getComputedStyle(node);
     return Math.floor(node.clientWidth - parseFloat(paddingLeft) - parseFloat(paddingRight));
   };
-  const sizes = { wide: inside(main) };
-  const [time, last] = [main.querySelector("td.time"), main.querySelector("td.last")];
-  if (time) sizes.width = inside(time);
-  if (last?.clientWidth) sizes.last = inside(last);
-  if (Object.entries(sizes).some(([name, size]) => page[name] !== size)) page.set(sizes);
+  const shown = Object.entries(measured).filter(([, node]) => node?.clientWidth);
+  const changed = shown.map(([name, node]) => [name, inside(node)]).filter(([name, size]) => page[name] !== size);
+  // A redraw may change a height, which the observer can't report within its own callback.
+  if (changed.length) requestAnimationFrame(() => page.set(Object.fromEntries(changed)));
 }
 
 let shownScreen;

@@ -28,14 +28,15 @@ function summary(page, files, offline = []) {
   return [all, away || "A file has as many copies as its rarest chunk."];
 }
 
-function row({ name, hash, bytes, by, copies, held_by = [] }, isConcurrent) {
+function row({ name, hash, bytes, by, copies, held_by = [], held_offline_by = [], only_here }, isConcurrent) {
+  const holders = [...held_by.map(link), ...held_offline_by.map((holder) => [link(holder), " (off)"])];
   return h(
     "tr",
     { key: `${name} ${hash} ${by}` },
     h("th", { scope: "row" }, isolated(name), isConcurrent && h("span.aside", "in conflict")),
     h("td.size", size(bytes)),
     h("td", h("span", { class: WARNINGS[copies]?.class ?? "" }, copies == null ? "…" : `${copies} ${copies === 1 ? "copy" : "copies"}`)),
-    h("td.holders", held_by.flatMap((holder, n) => [n > 0 && ", ", link(holder)])),
+    h("td.holders", holders.map((holder, n) => [n > 0 && ", ", holder]), only_here && h("span.aside", "only here")),
     h("td.muted", "by ", link(by)),
   );
 }
@@ -63,7 +64,8 @@ export const files = {
     if (!reply) return null;
     const tools = page.reply("lab") && h("div.row.tools", observerSwitch(page));
     if (reply.kind) return [screenHead(page, "The files are not known.", reason(page, reply)), tools];
-    const found = new Map(page.reply("holders")?.files.map(({ hash, copies, held_by }) => [hash, { copies, held_by }]));
+    const counted = ({ hash, copies, held_by, held_offline_by, only_here }) => [hash, { copies, held_by, held_offline_by, only_here }];
+    const found = new Map(page.reply("holders")?.files.map(counted));
     const all = reply.files.map((file) => ({ ...file, ...found.get(file.hash) }));
     return [screenHead(page, ...summary(page, all, reply.offline)), tools, all.length > 0 && table(all)];
   },

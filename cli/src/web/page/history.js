@@ -166,18 +166,9 @@ export class History {
     return series.rows[this.places.get(id)] ?? NO_ROW;
   }
 
-  /** The byte of a member at a time, from the seconds where they reach. */
-  at(id, t) {
-    const { seconds, minutes } = this;
-    const byteOf = (series, t) => this.row(series, id)[series.index(t)] ?? 0;
-    if (t >= seconds.since) return byteOf(seconds, t);
-    const byte = byteOf(minutes, t);
-    // The seconds begin within a minute, whose byte includes theirs. A fault that they have is no evidence
-    // about the earlier seconds.
-    const minuteEnd = t - (t % 60) + 60;
-    for (let later = seconds.since; later < minuteEnd; later++)
-      if (byte > state("sync").from && byteOf(seconds, later) >= byte) return 0;
-    return byte;
+  /** The byte of a member at a time. A minute has the worst state of its seconds, so it says nothing about one of them. */
+  at(id, t, series = this.seconds) {
+    return this.row(series, id)[series.index(t)] ?? 0;
   }
 }
 

@@ -110,6 +110,9 @@ const leaves = (fields, above = "") =>
     inside.kind === "map" ? leaves(inside.fields, `${above}${name}/`) : [[above + name, inside]],
   );
 
+/** A field of a map in a few words, or each of its concurrent values. */
+const fieldContent = (cell) => (hasSiblings(cell) || cell.kind === "conflict" ? content(cell) : isolated(summary(cell)));
+
 /** The content of a cell that does not fit in the heading. */
 function content(cell) {
   const box = (...inside) => h("div.value", inside);
@@ -135,7 +138,7 @@ function content(cell) {
     case "map": {
       const fields = leaves(cell.fields);
       const more = fields.length - PARTS_MAX;
-      const field = ([name, inside]) => [h("dt", h("code", isolated(name))), h("dd", isolated(summary(inside)))];
+      const field = ([name, inside]) => [h("dt", h("code", isolated(name))), h("dd", fieldContent(inside))];
       return [
         h("dl", fields.slice(0, PARTS_MAX).map(field)),
         more > 0 && h("p.note.muted", `and ${count(more, "more field")}`),
@@ -215,6 +218,16 @@ function traceTable(known) {
   ];
 }
 
+/** The words for the writes that don't just set a value. */
+const EDITS = {
+  del: () => "deleted",
+  sadd: () => "added ",
+  srem: () => "removed ",
+  enable: () => "switched on",
+  disable: () => "switched off",
+  incr: ({ by, count: total }) => `${by < 0 ? "−" : "+"} ${thousands(String(by).replace("-", ""))} to ${thousands(total)}`,
+};
+
 /** The values that the key had before, which are read again after each change. */
 function earlier(page, key, version) {
   const known = page.ask("past", `/v1/past?key=${encodeURIComponent(key)}`, { version });
@@ -227,10 +240,11 @@ function earlier(page, key, version) {
       h("td.by", `${write.origin ?? "another member"}, ${day(write.at_unix_ms)}`),
       h(
         "td",
-        write.what === "del" ? h("span.muted", "deleted") : h("code", isolated(brief(value(write), 200) || '""')),
+        EDITS[write.what] && h("span.muted", EDITS[write.what](write)),
+        ["set", "sadd", "srem"].includes(write.what) && h("code", isolated(brief(value(write), 200) || '""')),
         write.concurrent && h("span.muted", " · was in conflict"),
         write.transferred &&
-          h("span.muted", write.what === "del" ? " · found by a state transfer" : " · until a state transfer"),
+          h("span.muted", write.what === "set" ? " · until a state transfer" : " · found by a state transfer"),
       ),
     );
   const gap = () => h("tr", h("td.num"), h("td.by", "gap"), h("td", h("span.muted", "values may be missing here")));
@@ -239,7 +253,7 @@ function earlier(page, key, version) {
   const argument = back != null && shell(key);
   return h(
     "section.block",
-    h("h2", "Earlier values"),
+    h("h2", writes.some(({ what }) => what === "set") ? "Earlier values" : "Changes"),
     h("table.past", h("tbody", rows)),
     writes.some((write) => write.transferred) &&
       h("p.muted.note", "A state transfer skips the writes that this member has missed, so they aren't listed."),
@@ -255,15 +269,28 @@ function pickerNote(page, found) {
   return page.filter && !found.cells.length ? "No key matches." : "";
 }
 
+const href = (cell) => `#/keys/${encodeURIComponent(cell.key)}`;
+
+/** Opens the first key that the filter has found, once the user has pressed Enter. */
+function openFirst(page, found) {
+  if (!page.isFilterEntered || !found) return;
+  page.isFilterEntered = false;
+  if (found.cells?.length) location.hash = href(found.cells[0]);
+}
+
 function picker(page, found, cell, conflicts) {
   const inConflict = new Set(conflicts.map(({ key }) => key));
+  const onsubmit = (event) => {
+    event.preventDefault();
+    page.set({ isFilterEntered: true });
+  };
   const item = (each) =>
     h(
       "li",
       { key: each.key },
       h(
         "a",
-        { href: `#/keys/${encodeURIComponent(each.key)}`, "aria-current": each.key === cell?.key && "true" },
+        { href: href(each), "aria-current": each.key === cell?.key && "true" },
         h("code", isolated(each.key)),
         h("span", { class: `v ${hasSiblings(each) || inConflict.has(each.key) ? "is-suspect" : ""}` }, isolated(summary(each))),
       ),
@@ -271,13 +298,17 @@ function picker(page, found, cell, conflicts) {
   return h(
     "nav",
     { "aria-label": "Keys" },
-    h("input", {
-      type: "search",
-      placeholder: "Filter",
-      "aria-label": "Filter keys",
-      value: page.filter,
-      oninput: (event) => page.set({ filter: event.target.value }),
-    }),
+    h(
+      "form",
+      { onsubmit },
+      h("input", {
+        type: "search",
+        placeholder: "Filter",
+        "aria-label": "Filter keys",
+        value: page.filter,
+        oninput: (event) => page.set({ filter: event.target.value, isFilterEntered: false }),
+      }),
+    ),
     h("ul.pick", found?.cells?.map(item)),
     h("p.muted.note", { role: "status" }, pickerNote(page, found)),
   );
@@ -300,10 +331,11 @@ export const keys = {
     if (!first && !isChosen) return null;
     const tools = page.reply("lab") && h("div.row.tools", observerSwitch(page));
     if (first?.kind && !isChosen) return [screenHead(page, "The keys are not known.", reason(page, first)), tools];
-    const found = page.filter ? search(page, "found", `${PAGE}&contains=${encodeURIComponent(page.filter)}`) : first;
+    const found = page.filter ? search(page, "found", `${PAGE}&search=${encodeURIComponent(page.filter)}`) : first;
+    openFirst(page, found);
     const chosen = isChosen && lookUp(page, found?.cells ?? []);
     // On a small screen the list has the page to itself.
-    const cell = isChosen ? chosen.cell : innerWidth <= 900 ? null : first.cells[0];
+    const cell = isChosen ? chosen.cell : innerWidth <= 900 ? null : found?.cells?.[0];
     const argument = cell && hasSiblings(cell) && shell(cell.key);
     const known = cell && trace(page, cell);
     const name = (key) => h(`h2.name.${brief(key) === key ? "short" : "long"}`, h("code", isolated(key)));

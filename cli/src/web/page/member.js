@@ -3,8 +3,8 @@ import { h, isolated, time } from "./draw.js";
 import { stateOf } from "./history.js";
 import { phiChart } from "./phi.js";
 import { axis, backToNow, frame, bars, faultsAsText } from "./strip.js";
-import { brief, count, dated, duration, list, says } from "./text.js";
-import { healthNow, screenHead } from "./view.js";
+import { brief, count, duration, list, says } from "./text.js";
+import { healthNow, momentText, screenHead } from "./view.js";
 
 /** Entries of the two lists. */
 const [EVIDENCE_MAX, KEYS] = [12, 10];
@@ -18,6 +18,7 @@ const NOT_REACHED = {
   timed_out: "its address does not answer",
   denied: "refused to admit this daemon",
   busy: "had no capacity for a connection",
+  reset: "a new connection broke at once",
   wrong_peer: "another daemon answers at its address",
 };
 const FOUND = {
@@ -152,7 +153,7 @@ function conclusion(page, member, health) {
     unreachable: cannotReach,
   };
   const heading = headings[kind] ?? `${name} ${is} ${words}.`;
-  return page.at == null ? heading : `At ${dated(page.at * 1000)} ${heading}`;
+  return page.at == null ? heading : `At ${momentText(page, page.at)} ${heading}`;
 }
 
 function detail({ self, heard_ms, last_seen_unix_ms, seen_by, down_in_ms }) {
@@ -190,7 +191,7 @@ export const member = {
     const { history, at } = page;
     const { member } = explain.reply;
     const isNow = at == null;
-    const recorded = history.at(member.id, at ?? history.seconds.end);
+    const recorded = isNow ? history.at(member.id, history.seconds.end) : history.at(member.id, at, history[page.span]);
     const heading = conclusion(page, member, isNow ? healthNow(member, recorded) : recorded);
     const span = frame(page);
     const row = history.row(span.series, member.id);

@@ -94,6 +94,9 @@ function stateWords({ health, behind, down_in_ms }) {
 
 const measured = (ms, row) => (ms == null ? h("span.muted", row.self ? "" : "–") : duration(ms));
 
+/** The time of a past moment, which in the series of minutes is a whole minute. */
+const stepTime = (page, t) => (page.at != null && page.span === "minutes" ? minute : clock)(t * 1000);
+
 /** The slider with its times. It moves the whole page. */
 export function axis(page, width, heading) {
   const { from, until, series } = frame(page);
@@ -112,7 +115,7 @@ export function axis(page, width, heading) {
   return h(
     "div.axis",
     times,
-    page.at == null ? h("span.end", "now") : h("span.at", { style: { left: `${place}px` } }, clock(page.at * 1000)),
+    page.at == null ? h("span.end", "now") : h("span.at", { style: { left: `${place}px` } }, stepTime(page, page.at)),
     h("input", {
       key: "slider",
       type: "range",
@@ -195,7 +198,7 @@ function header(page, span, headings) {
       column("th", "Member"),
       column("th.time", spans(page, span)),
       column("th.last", "Last minute"),
-      column("th.state", page.asOf ? `At ${clock(page.asOf * 1000)}` : "Now"),
+      column("th.state", page.asOf ? `At ${stepTime(page, page.asOf)}` : "Now"),
       headings.map((each) => column(...each)),
     ),
   );
@@ -205,9 +208,11 @@ function row(page, member, span, recent, kinds, cells) {
   const { history, at } = page;
   const [long, short] = [history.row(span.series, member.id), history.row(recent.series, member.id)];
   const seek =
-    ({ from, until }) =>
+    ({ series, from, until }) =>
     (event) => {
       const box = event.currentTarget.querySelector("svg").getBoundingClientRect();
+      // The words are about the series that was clicked.
+      if (series === history.seconds) page.span = "seconds";
       page.show(from + Math.floor(((event.clientX - box.left) / box.width) * (until - from)));
     };
   const link = { href: `#/member/${encodeURIComponent(member.name)}` };

@@ -17,7 +17,7 @@ const PAST = { is: "was", are: "were", has: "had", agree: "agreed", can: "could"
  * The summary of a view: `{heading, line, agreed}`. Commands are between backticks. The view has the `name` of the
  * observer, its `members` (`{name, self, health, behind, down_in_ms}`), and as far as they apply `failure` ("daemon", "web"
  * or "token"), `at` (the time as text, unless it is live), `problems`, `no_overlay`, `transfer`, `keys`, `conflicts`,
- * `no_room`, `receiving`, `only_here` and `mail`.
+ * `no_room`, `receiving`, `only_here`, `unreplicated_files` and `mail`.
  */
 export function summarize(view) {
   if (view.failure) return fetchError(view);
@@ -51,12 +51,9 @@ function present(view) {
     members.line = `${members.line} ${writes} may be only on this machine.`.trimStart();
   }
   if (view.mail && !members.agreed) members.line = `${members.line} Mail: ${view.mail}.`.trimStart();
-  if (view.receiving?.length) {
-    const line = receiving(view.receiving);
-    members = members.agreed
-      ? result("The keys agree.", line)
-      : result(members.heading, `${members.line} ${line}`.trimStart());
-  }
+  const files = [view.unreplicated_files && unreplicated(view.unreplicated_files), view.receiving?.length && receiving(view.receiving)];
+  for (const line of files.filter(Boolean))
+    members = members.agreed ? result("The keys agree.", line) : result(members.heading, `${members.line} ${line}`.trimStart());
   let first;
   if (problems.some((kind) => DISK_PROBLEMS.includes(kind)))
     first = result(`${name} can't write to its disk.`, "Reads still work. `chinwag doctor` says more.");
@@ -89,6 +86,12 @@ function withAttention(summary, { name, conflicts, no_room = {}, problems = [] }
   return summary;
 }
 
+/** The files that aren't known to be on another member. */
+function unreplicated({ count: all, names }) {
+  const more = all > names.length ? [`${thousands(all - names.length)} more`] : [];
+  return `${count(all, "file")} ${all === 1 ? "is" : "are"} not known to be on another member: ${list([...names, ...more])}.`;
+}
+
 /** The progress of the first member that is receiving a file. */
 function receiving([{ member, file, bytes, of_bytes }, ...others]) {
   const more = others.length ? `; chunks are on their way to ${count(others.length, "other")} too` : "";
@@ -97,7 +100,7 @@ function receiving([{ member, file, bytes, of_bytes }, ...others]) {
 
 function past(view) {
   const observer = view.members.find((member) => member.self);
-  if (!observer?.health) return result("No record of this moment.", `${view.name} was not running.`);
+  if (!observer?.health) return result("No record of this moment.", `${view.name} was not running, or has restarted since.`);
   if (stateOf(observer.health).kind === "asleep") return result(`At ${view.at} ${view.name} was asleep.`);
   const { heading, line, agreed } = new MembersByHealth(view, PAST).summary();
   return result(`At ${view.at} ${heading}`, line, agreed);
@@ -151,7 +154,8 @@ class MembersByHealth {
     line.push(...this.details());
     const heading = `${parts.join(", and ")}.`;
     const absent = [...down, ...unreachable, ...stopped];
-    if (agreed + offline === all && !this.view.only_here && absent.every((member) => member.behind === 0)) {
+    const isAllElsewhere = !this.view.only_here && !this.view.unreplicated_files;
+    if (agreed + offline === all && isAllElsewhere && absent.every((member) => member.behind === 0)) {
       const known = `Every known write has reached ${all === 2 ? "both" : `all ${all}`} members.`;
       return result(`${heading} ${known}`, [...line, `${this.names(absent)} may have written since.`].join(" "));
     }

@@ -1,7 +1,7 @@
 // The members at the shown moment, and their summary.
 import { h, head } from "./draw.js";
 import { stateOf } from "./history.js";
-import { count, dated, list } from "./text.js";
+import { count, dated, list, minute } from "./text.js";
 import { summarize } from "./summary.js";
 
 /** Members in a sentence. */
@@ -21,11 +21,23 @@ export function healthNow(member, recorded) {
   return byState ?? (member.self || member.heard_ms != null ? 0x30 : 0x20);
 }
 
+/** The members at a past moment, by the record that the bars show. That includes those that have gone since. */
+function pastMembers({ history, span, at }, members) {
+  const healthOf = (id) => history.at(id, at, history[span]);
+  const listed = new Set(members.map(({ id }) => id));
+  const former = history.members.filter(({ id }) => !listed.has(id) && healthOf(id));
+  return [...members, ...former].map(({ id, name, self }) => ({ id, name, self, health: healthOf(id) }));
+}
+
+/** A past moment as text. In the series of minutes it is a whole minute. */
+export const momentText = (page, t) => (page.at != null && page.span === "minutes" ? dated(t * 1000, minute) : dated(t * 1000));
+
 /** All members at the shown moment, this daemon first. */
-function membersAt({ history, at }, members) {
+function membersAt(page, members) {
+  const { history, at } = page;
+  if (at != null) return pastMembers(page, members);
   return members.map((member) => {
     const { id, name, self, behind, down_in_ms, rtt_ms, last_seen_unix_ms } = member;
-    if (at != null) return { id, name, self, health: history.at(id, at) };
     const health = healthNow(member, history.at(id, history.seconds.end));
     // An absence counts from the last sighting, as in `chinwag members`. That outlasts a restart of the daemon.
     const unseen_ms = last_seen_unix_ms == null ? null : Math.max(0, Date.now() - last_seen_unix_ms);
@@ -40,7 +52,7 @@ function viewOf(page, members) {
   return {
     name: status.name,
     failure: page.at == null ? page.failure : null,
-    at: page.asOf && dated(page.asOf * 1000),
+    at: page.asOf && momentText(page, page.asOf),
     problems: [...(status.problems ?? []), ...(reply?.problems ?? [])],
     conflicts: status.conflicts,
     no_room: status.no_room,
@@ -49,6 +61,7 @@ function viewOf(page, members) {
     keys: page.at == null ? status.keys : null,
     receiving: status.receiving,
     only_here: status.only_here,
+    unreplicated_files: status.unreplicated_files,
     mail: status.mail?.messages[0],
     members,
   };

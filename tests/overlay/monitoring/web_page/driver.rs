@@ -216,12 +216,13 @@ impl Browser {
         let code = match key {
             "ArrowLeft" => 37,
             "End" => 35,
+            "Enter" => 13,
             letter => u32::from(letter.to_ascii_uppercase().as_bytes()[0]),
         };
         for kind in ["keyDown", "keyUp"] {
             let mut event = json!({"type": kind, "key": key, "code": key, "windowsVirtualKeyCode": code});
-            if kind == "keyDown" && key.len() == 1 {
-                event["text"] = key.into();
+            if kind == "keyDown" && (key.len() == 1 || key == "Enter") {
+                event["text"] = key.replace("Enter", "\r").into();
             }
             self.call("Input.dispatchKeyEvent", event).await;
         }

@@ -56,13 +56,13 @@ async fn a_past_moment_shows_what_was_true_then() {
 }
 
 /// Waits until a second that begins after this call is on the slider, and returns it.
-async fn wait_for_next_second(browser: &mut Browser) -> u64 {
+pub(super) async fn wait_for_next_second(browser: &mut Browser) -> u64 {
     let second = browser.evaluate("Math.ceil(Date.now() / 1000)").await.as_u64().unwrap();
     browser.wait_until(&format!("{SLIDER}.max >= {second}")).await;
     second
 }
 
-async fn slide(browser: &mut Browser, second: u64) {
+pub(super) async fn slide(browser: &mut Browser, second: u64) {
     browser.evaluate(&format!("{SLIDER}.value = {second}, {SLIDER}.dispatchEvent(new Event('input'))")).await;
 }
 

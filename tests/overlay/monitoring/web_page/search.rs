@@ -88,7 +88,7 @@ async fn check_late_replies(browser: &mut Browser) {
     for order in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]] {
         browser.search("cfg/api").await;
         browser.wait_for_texts(NAMES, &["cfg/api"]).await;
-        browser.hold_replies("contains=").await;
+        browser.hold_replies("search=").await;
         for (count, text) in searches.iter().enumerate() {
             browser.search("").await;
             browser.search(text).await;
@@ -230,4 +230,30 @@ fn report(what: &str, mut times: Vec<Duration>) -> Duration {
     let longest = *times.last().unwrap();
     eprintln!("{} {what}: median {:.1?}, longest {longest:.1?}", times.len(), times[times.len() / 2]);
     longest
+}
+
+#[tokio::test]
+async fn a_search_ignores_case_and_enter_opens_a_map_with_both_values_of_a_field() {
+    let Some(mut browser) = Browser::start().await else { return };
+    let env = TestEnv::new();
+    let [mut alpha, mut beta] = env.overlay(["alpha", "beta"]).await;
+    beta.shut_down().await;
+    env.run_all("alpha", &["set Aarau here", "set Zürich --field sky sun"]).await;
+    alpha.shut_down().await;
+    beta.restart().await;
+    env.run_all("beta", &["set Zürich --field sky rain"]).await;
+    alpha.restart().await;
+    wait_converged(&[&alpha, &beta]).await;
+
+    let web = WebServer::start(&env, "-n alpha web").await;
+    browser.open(web.url()).await;
+    browser.wait_for_heading("^All 2 members agree").await;
+    browser.go("keys/Aarau").await;
+    browser.wait_for_heading("^Aarau is here").await;
+    browser.search("zu\u{308}r").await;
+    browser.press("Enter").await;
+    browser.wait_for_heading("^Zürich has 1 field").await;
+    browser.wait_for_texts(NAMES, &["Zürich"]).await;
+    browser.wait_for_texts("dd .big", &["rain", "sun"]).await;
+    assert_eq!(browser.close().await, [""; 0], "errors in the browser");
 }
