@@ -7,6 +7,7 @@
 //! cargo test-overlay-slow network::nat:: --no-capture
 //! ```
 
+mod day;
 mod direct;
 mod gateway;
 mod mapped;
