@@ -69,7 +69,7 @@ impl Link {
 pub(crate) struct Links {
     links: BTreeMap<NodeId, Link>,
     loss: LossRate,
-    /// Time of the first unanswered ping since the last frame from any peer.
+    /// Time of the first unanswered ping or probe since the last frame from any peer.
     silent_since: Option<Moment>,
     /// End of the last local stall or outage.
     last_reset: Option<Moment>,
@@ -81,7 +81,7 @@ impl Links {
     /// Records that a ping is being sent to `to`. Returns the ping's sequence number.
     pub(super) fn on_ping_sent(&mut self, cx: &mut Context, to: NodeId) -> u64 {
         cx.set_timer_earlier(Timer::PingTimeout(to), cx.now() + self.rto(cx, &to));
-        self.silent_since.get_or_insert(cx.now());
+        self.on_probe_sent(cx);
         let link = self.links.entry(to).or_default();
         link.sequence = (link.sequence + 1) % SEQUENCE_MODULUS;
         if link.unanswered.len() == UNANSWERED_PINGS_MAX {
@@ -89,6 +89,11 @@ impl Links {
         }
         link.unanswered.push_back(SentPing { sequence: link.sequence, sent: cx.now() });
         link.sequence
+    }
+
+    /// Records that an answer is due. Without a connection a probe is only a dial.
+    pub(super) fn on_probe_sent(&mut self, cx: &Context) {
+        self.silent_since.get_or_insert(cx.now());
     }
 
     /// Takes a round-trip sample if the ack was in time, and counts older pings as lost.
@@ -328,7 +333,7 @@ impl Links {
         self.links.get(peer)?.failed_dial.as_ref()
     }
 
-    /// The time since which no peer at all has answered our pings, if that is so long ago that our own
+    /// The time since which no peer at all has answered our probes, if that is so long ago that our own
     /// network may have failed.
     pub(super) fn outage_since(&self, cx: &Context) -> Option<Moment> {
         self.silent_since.filter(|since| cx.now().since(*since) >= cx.period() * OUTAGE_PERIODS)

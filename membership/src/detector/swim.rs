@@ -143,6 +143,7 @@ impl Swim<'_> {
     pub(crate) fn start_round(&mut self, cx: &mut Context, view: &View, subject: NodeId) {
         let Some(investigation) = self.investigations.get_mut(&subject) else { return };
         investigation.begin_round(cx, view, self.links);
+        self.links.on_probe_sent(cx);
         cx.effect(Effect::Probe(subject, Purpose::Check));
         // A prober that is silent too may have failed together with the subject.
         for prober in investigation.silent_probers(cx, view, self.links) {

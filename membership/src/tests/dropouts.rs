@@ -289,6 +289,21 @@ fn a_laptop_declares_no_member_down_in_its_first_dropout() {
     }
 }
 
+/// The system takes the address away with the Wi-Fi, so the laptop has no connection on which to ping.
+#[test]
+fn a_laptop_declares_no_member_down_in_a_dropout_that_takes_its_address() {
+    for count in [3, 4] {
+        let mut network = Network::converged(Profile::Lan, 1, count, s(10));
+        network.lose_address(LAPTOP);
+        network.run(s(8));
+        network.cut.clear();
+        network.handle(LAPTOP, Input::NetworkChanged);
+        network.run(s(12));
+        assert!(network.is_complete(), "{}", network.describe());
+        assert_eq!(verdicts_by_laptop(&network), 0, "{count} members");
+    }
+}
+
 #[test]
 #[ignore = "slow"]
 fn a_laptop_declares_no_member_down_in_dropouts_of_five_to_eight_seconds() {

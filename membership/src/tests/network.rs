@@ -426,6 +426,17 @@ impl Network {
         self.kill(n);
     }
 
+    /// Cuts node `n` off, and ends its connections on its own side.
+    pub(crate) fn lose_address(&mut self, n: usize) {
+        self.partition(&[n], &self.running());
+        for peer in self.running() {
+            if self.ends.remove(&(n, peer)).is_some() {
+                self.handle(n, Input::Disconnected { peer: self.id(peer), reason: DisconnectCause::Moved });
+            }
+        }
+        self.handle(n, Input::NetworkChanged);
+    }
+
     /// Cuts all links between two groups in both directions.
     pub(crate) fn partition(&mut self, left: &[usize], right: &[usize]) {
         for &a in left {
