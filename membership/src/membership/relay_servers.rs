@@ -61,7 +61,13 @@ impl Membership {
     /// Merges access changes that no admitted connection has brought. An evicted admin can still reach a server or
     /// a folder. Its changes would give it no rights, but they could cause false warnings, and fill the list.
     pub(super) fn merge_unless_void(&mut self, from: NodeId, mut changes: Vec<Arc<AccessChange>>) {
-        changes.retain(|change| !self.access_list().is_void(change));
-        self.access_sync.merge(&mut self.cx, &mut self.view, from, changes);
+        // One change may restore the admin that has signed another.
+        loop {
+            let valid = Vec::from_iter(changes.extract_if(.., |change| !self.access_list().is_void(change)));
+            if valid.is_empty() {
+                return;
+            }
+            self.access_sync.merge(&mut self.cx, &mut self.view, from, valid);
+        }
     }
 }
