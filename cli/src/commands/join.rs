@@ -191,7 +191,7 @@ async fn join(
     })
 }
 
-/// Names `up --join` if the inviter may be asleep, and that command would keep trying. It doesn't for a
+/// Names `up --join` if the inviter can't be reached now, and that command would keep trying. It doesn't for a
 /// daemon that has credentials, for that of another user, and for one that a service manager starts.
 fn with_retry_hint(failure: Failure, context: &Context, daemon: &Status, was_running: bool) -> Failure {
     if failure.kind != Kind::InviterUnreachable || daemon.overlay.is_some() {
@@ -203,7 +203,7 @@ fn with_retry_hint(failure: Failure, context: &Context, daemon: &Status, was_run
     // `up` passes the invite only to a daemon that it starts.
     let down = if was_running { "chinwag down && " } else { "" };
     let data = stopped::data_flag(context.default_data.as_deref(), &daemon.data);
-    failure.hint(format!("to keep trying until the inviter is awake: {down}chinwag up{data} --join TOKEN"))
+    failure.hint(format!("to keep trying while the invite is valid: {down}chinwag up{data} --join TOKEN"))
 }
 
 /// Joins, and waits until the new member is in sync with another member, or until no cell has arrived for

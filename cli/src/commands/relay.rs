@@ -117,7 +117,9 @@ impl RelayArgs {
 async fn add(context: &mut Context, args: &AddArgs) -> Result<Exit, Abort> {
     let AddArgs { address, mail, no_mail } = args;
     let query = RelayQuery { mail: (*mail || *no_mail).then_some(*mail) };
-    let relay = context.client()?.add_relay(&address.to_string(), query).await?;
+    let client = context.client()?;
+    let known = client.relays().await?.relays;
+    let relay = client.add_relay(&address.to_string(), query).await?;
     context.out.on_stored();
     if !context.out.json(&relay)? {
         let host = match address {
@@ -136,7 +138,10 @@ async fn add(context: &mut Context, args: &AddArgs) -> Result<Exit, Abort> {
                 "With a DNS name in place of this address, the relay could move to another server without a command on any member.",
             )?;
         }
-        if let Some(doubt) = doubt_about(address).await {
+        // A repetition is a repair, and must not lead to the removal of a relay that works.
+        if known.iter().all(|known| known.address != relay.address)
+            && let Some(doubt) = doubt_about(address).await
+        {
             let undo = context
                 .out
                 .localize_hint(&format!("chinwag relay remove {}", text::argument(&relay.address)));

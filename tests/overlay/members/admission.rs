@@ -100,7 +100,7 @@ async fn each_kind_of_bad_invite_has_its_own_error() {
         .await
         .exits(4)
         .assert_stderr("the inviter could not be reached at 127.0.0.1:")
-        .assert_stderr("until the inviter is awake: chinwag -n gamma down && chinwag -n gamma up ")
+        .assert_stderr("while the invite is valid: chinwag -n gamma down && chinwag -n gamma up ")
         .assert_stderr(" --join TOKEN");
     let status = gamma.status().await;
     assert_eq!((status.overlay, status.members.alive), (None, 1), "failed joins leave gamma unchanged");

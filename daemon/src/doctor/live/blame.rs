@@ -48,12 +48,12 @@ pub(super) struct Evidence {
 
 /// The findings about the relays, the members' DNS names, and the causes of a member's silence.
 pub(super) fn findings(evidence: Evidence, examined: &[ExaminedRelay], lookups: &[Lookup]) -> Vec<Finding> {
-    if evidence.contact == Contact::NoRoute {
+    let contact =
+        if examined.iter().any(relays::has_answered) { Contact::Internet } else { evidence.contact };
+    if contact == Contact::NoRoute {
         return examined.iter().map(relays::unchecked_finding).collect();
     }
 
-    let contact =
-        if examined.iter().any(relays::has_answered) { Contact::Internet } else { evidence.contact };
     let network_hint = (contact != Contact::Internet).then_some(NETWORK_HINT);
     let is_relay_connected = examined.iter().any(|it| it.relay.state == RelayState::Connected);
 
@@ -76,8 +76,10 @@ pub(super) fn findings(evidence: Evidence, examined: &[ExaminedRelay], lookups: 
         findings.push(members::causes_finding(network_hint.filter(|_| contact == Contact::Silent)));
     }
     if !evidence.has_carrier && (evidence.is_member_silent || evidence.is_member_stopped) {
-        let connected = examined.iter().find(|it| it.relay.state == RelayState::Connected);
-        findings.extend(connected.map(|it| members::cures_finding(&it.relay.address)));
+        // The advice would make a thief's relay the overlay's own.
+        let trusted =
+            examined.iter().find(|it| it.relay.state == RelayState::Connected && !it.relay.added_by_evicted);
+        findings.extend(trusted.map(|it| members::cures_finding(&it.relay.address)));
     }
     findings
 }
