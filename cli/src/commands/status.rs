@@ -173,7 +173,8 @@ fn state_lines(status: &Status, out: &Output) -> Vec<String> {
 fn all_known_line(status: &Status) -> Option<String> {
     let SyncCount { members: in_sync, of } = status.in_sync;
     let complete = status.offline.iter().filter(|member| member.behind == Some(0)).count() as u64;
-    if complete == 0 || in_sync + complete < of || status.behind > 0 || status.unreplicated_files.is_some() {
+    let has_open_files = status.unreplicated_files.is_some() || !status.receiving.is_empty();
+    if complete == 0 || in_sync + complete < of || status.behind > 0 || has_open_files {
         return None;
     }
     let offline = Vec::from_iter(status.offline.iter().map(|member| member.name.clone()));

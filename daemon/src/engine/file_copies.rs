@@ -72,9 +72,9 @@ impl Storers {
         self.others.contains(member) && !self.alive.contains(member)
     }
 
-    /// Whether another member has put the file, and has kept the chunks that it owns.
-    fn has_storing_author(&self, file: &FileVersion) -> bool {
-        self.others.contains(&file.by) && !self.storing_nothing.contains(&file.by)
+    /// Whether this is another member that keeps the chunks that it owns.
+    fn is_storing(&self, member: &NodeId) -> bool {
+        self.others.contains(member) && !self.storing_nothing.contains(member)
     }
 }
 
@@ -128,12 +128,9 @@ struct Holders {
 impl Holders {
     /// The other members that have the content. Empty if some blob isn't known to be on one.
     fn others(&self, members: &Storers) -> BTreeSet<NodeId> {
-        let whole = &self.whole & &members.others;
-        if whole.is_empty() && self.together.is_subset(&members.others) {
-            self.together.clone()
-        } else {
-            whole
-        }
+        let stores = |member: &NodeId| members.is_storing(member);
+        let whole = BTreeSet::from_iter(self.whole.iter().copied().filter(stores));
+        if whole.is_empty() && self.together.iter().all(stores) { self.together.clone() } else { whole }
     }
 }
 
@@ -189,6 +186,10 @@ impl FileCopies {
         self.scanned = Some(digest);
     }
 
+    pub(crate) fn has_holders(&self) -> bool {
+        !self.holders.0.is_empty()
+    }
+
     pub(crate) fn version(&self) -> u64 {
         self.version
     }
@@ -196,7 +197,7 @@ impl FileCopies {
     /// Without a census, the author of a file in a small overlay is known to have it.
     fn holders_of(&self, file: &FileVersion, members: &Storers) -> Holders {
         self.holders.0.get(&file.hash).cloned().unwrap_or_else(|| {
-            let author = (members.is_small && members.has_storing_author(file)).then_some(file.by);
+            let author = (members.is_small && members.is_storing(&file.by)).then_some(file.by);
             Holders { whole: author.into_iter().collect(), ..Holders::default() }
         })
     }
@@ -218,6 +219,12 @@ impl FileCopies {
 
     /// Records a complete census. It replaces what was known about the members that are alive.
     pub(crate) fn on_census(&mut self, file: &FileVersion, members: &Storers, spread: &Spread) {
+        // In a large overlay only the author has seen the owners confirm their copies, and they may be off now.
+        let is_inconclusive =
+            !members.is_small && spread.has_unreplicated_blob && members.absent().count() > 0;
+        if is_inconclusive && members.is_storing(&file.by) && !self.holders.0.contains_key(&file.hash) {
+            return;
+        }
         let mut holders = self.holders_of(file, members);
         holders.whole.retain(|member| members.is_absent(member));
         holders.whole.extend(&spread.all);
@@ -251,7 +258,7 @@ impl FileCopies {
         match self.holders.0.get(&file.hash) {
             _ if members.others.is_empty() => false,
             Some(holders) => holders.others(members).is_empty(),
-            None => !members.has_storing_author(file),
+            None => !members.is_storing(&file.by),
         }
     }
 
@@ -382,6 +389,22 @@ mod tests {
         copies.on_put(file.hash, ADA, &spread(&[&[ADA, BOB], &[ADA, CLEO]]));
         assert!(!copies.is_unreplicated(&file, &members(&[BOB, CLEO], &[])));
         assert!(copies.is_unreplicated(&file, &members(&[BOB], &[])));
+    }
+
+    #[test]
+    fn a_member_that_has_stopped_storing_is_no_holder() {
+        let (mut copies, file) = with_file_of(ADA);
+        copies.on_put(file.hash, ADA, &spread(&[&[ADA, BOB]]));
+        let members = Storers { storing_nothing: [BOB].into(), ..members(&[BOB], &[]) };
+        assert!(copies.is_unreplicated(&file, &members));
+    }
+
+    #[test]
+    fn a_census_among_few_of_many_members_leaves_the_file_of_another_one_replicated() {
+        let (mut copies, file) = with_file_of(BOB);
+        let alone = Storers { is_small: false, ..members(&[BOB, CLEO], &[]) };
+        copies.on_census(&file, &alone, &spread(&[&[ADA], &[]]));
+        assert!(!copies.is_unreplicated(&file, &alone));
     }
 
     #[test]

@@ -8,7 +8,7 @@ use crate::engine::{Engine, State};
 use crate::events::{LogEvent, Subjects};
 use crate::ops::files::{known_copies, recount};
 use chinwag_api::Failure;
-use chinwag_base::{Digest, FileName, Moment, NodeId};
+use chinwag_base::{Digest, Moment, NodeId};
 use chinwag_node::{Node, files};
 use chinwag_os::clock;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,16 +26,17 @@ struct Situation {
     files: Digest,
     members: Storers,
     is_transferring: bool,
-    /// The files that absent members lack by their notes.
-    notes: BTreeMap<NodeId, BTreeSet<FileName>>,
+    /// The number of files that absent members lack by their notes.
+    notes: BTreeMap<NodeId, usize>,
 }
 
 impl Situation {
-    /// `None` in an overlay without files.
-    fn of(node: &Node, now: Moment) -> Option<Self> {
-        let replica = Some(node.gossip().replica()).filter(|replica| files::has_any(replica))?;
+    /// `None` in an overlay without files, once the holders of the last ones are forgotten.
+    fn of(node: &Node, now: Moment, has_holders: bool) -> Option<Self> {
+        let replica =
+            Some(node.gossip().replica()).filter(|replica| has_holders || files::has_any(replica))?;
         let members = Storers::of(node);
-        let notes = members.absent().filter_map(|member| Some((member, node.mail().lacked_files(member)?)));
+        let notes = members.absent().filter_map(|id| Some((id, node.mail().lacked_files(id)?.count())));
         Some(Situation {
             files: replica.files_digest(),
             notes: notes.collect(),
@@ -54,22 +55,24 @@ pub(super) async fn run(state: Arc<State>) {
         clock::tick(INTERVAL).await;
         let Ok(engine) = state.engine().await else { return };
         let now = clock::now();
-        let version = {
+        let (version, has_holders) = {
             let mut copies = engine.file_copies().lock().await;
             copies.save_if_due(now);
-            copies.version()
+            (copies.version(), copies.has_holders())
         };
         if now < paused_until {
             continue;
         }
-        let Ok(Some(situation)) = engine.query(|node, _, now| Situation::of(node, now)).await else {
+        let Ok(Some(situation)) =
+            engine.query(move |node, _, now| Situation::of(node, now, has_holders)).await
+        else {
             continue;
         };
 
         let has_changed = seen.as_ref().is_none_or(|(before, at)| *before != situation || *at != version);
         if has_changed || now >= due {
             // After a failure, the next census follows the back-off too.
-            let version = update(&state, &engine, &situation).await.unwrap_or(version);
+            let version = update(&state, &engine).await.unwrap_or(version);
             backoff = if has_changed { INTERVAL } else { 2 * backoff };
             due = now + backoff;
             paused_until = now + clock::now().since(now) * PAUSE_FACTOR;
@@ -79,11 +82,17 @@ pub(super) async fn run(state: Arc<State>) {
 }
 
 /// Returns the version of the known copies afterwards.
-async fn update(state: &State, engine: &Engine, situation: &Situation) -> Result<u64, Failure> {
+async fn update(state: &State, engine: &Engine) -> Result<u64, Failure> {
     let (mut copies, members) = known_copies(engine).await?;
+    let absent = Vec::from_iter(members.absent());
+    let notes = engine.query(move |node, _, _| {
+        let lacked = |id| Some((id, BTreeSet::from_iter(node.mail().lacked_files(id)?.cloned())));
+        (node.gossip().replica().files_digest(), Vec::from_iter(absent.into_iter().filter_map(lacked)))
+    });
+    let (files, notes) = notes.await?;
     // A note says nothing about a file that was put after it was looked at.
-    if copies.has_scanned(situation.files) {
-        situation.notes.iter().for_each(|(member, lacked)| copies.on_note(*member, &members, lacked));
+    if copies.has_scanned(files) {
+        notes.iter().for_each(|(member, lacked)| copies.on_note(*member, &members, lacked));
     }
     let unfinished = copies.unfinished(&members);
     drop(copies);

@@ -505,9 +505,9 @@ impl Outbox {
         })
     }
 
-    pub(super) fn lacked_files(&self) -> Option<BTreeSet<FileName>> {
+    pub(super) fn lacked_files(&self) -> Option<impl Iterator<Item = &FileName> + Clone> {
         let FileProgress { left, unsent, .. } = self.chunks.progress.as_ref()?;
-        Some(left.iter().chain(unsent).cloned().collect())
+        Some(left.iter().chain(unsent))
     }
 
     /// Whether [`Outbox::files`] describes this version of the inventory.

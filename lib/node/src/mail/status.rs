@@ -10,7 +10,6 @@ use chinwag_base::{FileName, NodeId};
 use chinwag_crdt::Clock;
 use chinwag_gossip::Gossip;
 use chinwag_membership::Membership;
-use std::collections::BTreeSet;
 
 /// The better ones sort first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -93,7 +92,7 @@ pub struct MailView<'a> {
     pub(crate) gossip: &'a Gossip,
 }
 
-impl MailView<'_> {
+impl<'a> MailView<'a> {
     pub fn carriers(self) -> Vec<CarrierStatus> {
         let status = |(carrier, client): (&Carrier, &Client)| CarrierStatus {
             carrier: *carrier,
@@ -160,11 +159,11 @@ impl MailView<'_> {
 
     /// The files of this node that `member` lacks by its last note. `None` without a note, or while this node is
     /// still looking at its files.
-    pub fn lacked_files(self, member: NodeId) -> Option<BTreeSet<FileName>> {
+    pub fn lacked_files(self, member: NodeId) -> Option<impl Iterator<Item = &'a FileName>> {
         let outboxes = self.mail.clients.values().filter_map(|client| client.outbox(member));
         let current =
             outboxes.filter(|outbox| self.carries_files() && outbox.follows(self.inventory_version()));
-        current.filter_map(|outbox| outbox.lacked_files()).min_by_key(BTreeSet::len)
+        current.filter_map(|outbox| outbox.lacked_files()).min_by_key(|names| names.clone().count())
     }
 
     /// `None` while the inventory doesn't have all files, because it follows a new one only after a pause.
