@@ -44,6 +44,9 @@ pub struct Change {
     /// Whether the write has added or removed a value with a lease. In a state transfer, whether the key has
     /// or had any such value.
     pub has_lease: bool,
+    /// Whether the write has added a value with a lease that outlasts all values that it has removed. After
+    /// that lease, a member that lacks the write shows the same as one that has it.
+    pub is_transient: bool,
     /// `what` describes the stored cell. If that has hidden values, watchers see something else.
     pub leases: Option<Box<LeaseEffects>>,
 }
@@ -134,6 +137,7 @@ impl Change {
             local: false,
             is_expiry: false,
             has_lease: false,
+            is_transient: false,
             leases: None,
         }
     }

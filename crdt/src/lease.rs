@@ -68,6 +68,16 @@ pub enum Lease {
     Ephemeral,
 }
 
+impl Lease {
+    /// Whether this lease ends no earlier than the one that it replaces.
+    pub(crate) fn outlasts(self, old: Lease) -> bool {
+        match (self, old) {
+            (Lease::Until { unix_ms: new, .. }, Lease::Until { unix_ms: old, .. }) => new >= old,
+            _ => self == old,
+        }
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LeasedContent {
     Value(Value),

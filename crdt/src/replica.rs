@@ -390,6 +390,10 @@ impl Replica {
             change.replaced = cell.unleased_siblings(|dot| entry.removed.contains(dot));
             change.has_lease = matches!(entry.effect, Effect::Leased { .. })
                 || cell.has_leases() && entry.removed.iter().any(|dot| cell.lease(dot).is_some());
+            if let Effect::Leased { lease, .. } = entry.effect {
+                let is_outlasted = |dot| cell.lease(dot).is_some_and(|old| lease.outlasts(old));
+                change.is_transient = entry.removed.iter().all(is_outlasted);
+            }
             let stamp_before = cell.register.stamp();
             change.what = cell.apply(entry, is_removed, delta);
             change.stamp = Some(cell.register.stamp()).filter(|stamp| *stamp != stamp_before);

@@ -35,6 +35,18 @@ fn assert_shown_as_in_copies(replica: &Replica) {
 }
 
 #[test]
+fn a_write_is_transient_only_if_its_lease_outlasts_all_that_it_replaces() {
+    let mut replica = Replica::new(replica_id(1));
+    let are_transient = [None, Some(10), Some(20), Some(5)].map(|ttl_s| {
+        let op = set("k", "v");
+        let op = ttl_s.map_or(op.clone(), |ttl_s| with_lease(LeaseDuration::Ms(ttl_s * 1_000), op));
+        replica.stage_local(&[op], NOON).unwrap();
+        replica.commit()[0].is_transient
+    });
+    assert_eq!(are_transient, [false, false, true, false]);
+}
+
+#[test]
 fn an_element_hidden_by_its_lease_survives_writes_to_other_elements() {
     let mut world = World::new(2);
     let here = world.write(0, with_lease(LeaseDuration::Ephemeral, add("s", "one"))).unwrap();

@@ -310,6 +310,9 @@ impl Reporter {
         for line in self.routes.lines(node.membership(), roster.names()) {
             self.events.emit_at(at, line);
         }
+        if let Some(line) = self.network.late_loss_line(now) {
+            self.events.emit_at(at, line);
+        }
         for warning in
             self.network.sample(&Vec::from_iter(node.membership().relays()), Host::has_default_route)
         {

@@ -44,8 +44,8 @@ pub(super) struct Absences {
     found: BTreeMap<NodeId, Moment>,
     /// The suspects whose suspicion the default log has left out, because their link is unstable.
     unlogged: BTreeSet<NodeId>,
-    /// The end of the last pause of this process in which members may have gone unnoticed.
-    woke_at: Option<WallTime>,
+    /// The members' last sightings before the last pause of this process in which they may have gone unnoticed.
+    seen_before_sleep: BTreeMap<NodeId, Option<WallTime>>,
 }
 
 /// What the earlier events about a member add to the line of the next one.
@@ -186,7 +186,8 @@ impl Absences {
                 circumstances.absence = self.end_absence(now, id);
             }
             Event::SelfStalled { ms, is_sleep } if *is_sleep || *ms >= LONG_PAUSE_MS_MIN => {
-                self.woke_at = Some(at)
+                let sighting = |id| (id, node.gossip().kept(id).last_seen());
+                self.seen_before_sleep = membership.records().map(|record| sighting(record.id())).collect();
             }
             Event::Suspect { id, .. } => {
                 circumstances.is_after_sleep = self.is_unseen_since_waking(node, id);
@@ -208,7 +209,7 @@ impl Absences {
     }
 
     fn is_unseen_since_waking(&self, node: &Node, member: &NodeId) -> bool {
-        node.gossip().kept(*member).last_seen() < self.woke_at
+        self.seen_before_sleep.get(member) == Some(&node.gossip().kept(*member).last_seen())
     }
 
     /// Whether this event is a suspicion on an unstable link, or its end.

@@ -5,7 +5,7 @@ use crate::events::{LogEvent, LogLine};
 use crate::roster::Names;
 use chinwag_api::event::{Level, MemberNames};
 use chinwag_base::{Key, NodeId, ReservedPrefix, WallTime};
-use chinwag_crdt::{Change, ChangeKind, Clock, Dot};
+use chinwag_crdt::{Change, Clock, Dot};
 use chinwag_gossip::Gossip;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,7 +21,7 @@ const EXPIRIES_MAX: u64 = 1_024;
 pub(super) struct KnownLog {
     /// The writes of expired values, and their removals, that haven't reached all members. No member misses these.
     expiries: Clock,
-    /// The writes that have only added a value with a lease, with their keys.
+    /// The [transient](Change::is_transient) writes, with their keys.
     leased: BTreeMap<Dot, Key>,
 }
 
@@ -35,9 +35,7 @@ pub(super) struct Known<'a> {
 
 impl KnownLog {
     pub(super) fn on_write(&mut self, change: &Change) {
-        let is_removal = matches!(change.what, ChangeKind::Deleted { .. } | ChangeKind::Removed { .. });
-        if let Some(dot) =
-            change.dot.filter(|_| change.has_lease && change.replaced.is_empty() && !is_removal)
+        if let Some(dot) = change.dot.filter(|_| change.is_transient)
             && (self.leased.len() as u64) < EXPIRIES_MAX
         {
             self.leased.insert(dot, change.key.clone());

@@ -23,6 +23,8 @@ pub(super) struct NetworkLog {
     waking_until: Moment,
     /// Whether the default log's last word is that this machine has no route.
     has_logged_no_route: bool,
+    /// The addresses that went with the last route, if only the debug log has that because of a waking.
+    unlogged_loss: Option<Vec<String>>,
     relays: BTreeMap<NodeId, Relay>,
 }
 
@@ -60,8 +62,16 @@ impl NetworkLog {
             self.has_logged_no_route = no_route;
         }
         let [lost, gained] = [lost, gained].map(|ips| ips.iter().map(ToString::to_string).collect());
+        self.unlogged_loss = (no_route && !self.has_logged_no_route).then(|| Vec::clone(&lost));
         let level = if is_news { Level::Info } else { Level::Debug };
         LogLine::at(level, LogEvent::NetworkChanged { lost, gained, no_route })
+    }
+
+    /// The line for a machine whose network hasn't returned after a sleep.
+    pub(super) fn late_loss_line(&mut self, now: Moment) -> Option<LogLine> {
+        let lost = self.unlogged_loss.take_if(|_| now >= self.waking_until)?;
+        self.has_logged_no_route = true;
+        Some(LogLine::at(Level::Info, LogEvent::NetworkChanged { lost, gained: Vec::new(), no_route: true }))
     }
 
     pub(super) fn set_relay_failure(&mut self, relay: NodeId, why: String) {
@@ -149,5 +159,19 @@ mod tests {
             levels(Moment::ZERO + WAKING_TIME, &[false, true, true, false]),
             [Level::Debug, Level::Info, Level::Debug, Level::Info]
         );
+        assert!(log.late_loss_line(Moment::ZERO + WAKING_TIME).is_none());
+    }
+
+    #[test]
+    fn a_route_that_stays_away_after_a_waking_is_logged_once_and_so_is_its_return() {
+        let mut log = NetworkLog::default();
+        log.on_waking(Moment::ZERO);
+        log.change_line(Moment::ZERO, &[], &[], true);
+        let late = Moment::ZERO + WAKING_TIME;
+        assert_eq!(
+            [Moment::ZERO, late, late].map(|at| log.late_loss_line(at).is_some()),
+            [false, true, false]
+        );
+        assert_eq!(log.change_line(late, &[], &[], false).level(), Level::Info);
     }
 }
