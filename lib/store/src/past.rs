@@ -2,7 +2,8 @@
 //! of sets, flags and counters.
 //!
 //! It is local, and no part of the replicated state. The file `past` has a header, and then checksummed
-//! rows. They are appended and synced in the background, so a crash may lose those of the last second. A value
+//! rows. They are appended and synced in the background, so a crash may lose those of the last second, and
+//! the latest sums of counters, which aren't synced. A value
 //! that is missing, for this or another reason, leaves a gap ([`row`]). The file is rewritten when it has
 //! grown, and when it has values that were dropped an hour ago. A second file has the [`Arrivals`] of late
 //! writes.
@@ -361,8 +362,12 @@ impl PastFile {
         let grown = grown.ok_or(ErrorKind::FileTooLarge)?;
         let mut file = private_options().append(true).open(&self.path)?;
         file.write_all(&encoded)?;
-        // Only overwritten values cause an fsync here, because no undo depends on the other rows.
-        if !rows.iter().all(|row| matches!(row, PastRow::Covered(_) | PastRow::Edit(_))) {
+        // A busy counter would otherwise cause an fsync each second, and no undo depends on its sums.
+        let may_be_lost = |row: &PastRow| match row {
+            PastRow::Edit(edit) => edit.is_sum(),
+            row => matches!(row, PastRow::Covered(_)),
+        };
+        if !rows.iter().all(may_be_lost) {
             file.sync_data()?;
         }
         self.bytes = Some(grown);

@@ -112,6 +112,10 @@ impl Edit {
         &self.key
     }
 
+    pub(super) fn is_sum(&self) -> bool {
+        matches!(self.what, EditKind::Counted { .. })
+    }
+
     pub(super) fn recorded(&self) -> WallTime {
         self.recorded
     }
