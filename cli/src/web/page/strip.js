@@ -259,7 +259,7 @@ function spans(page, { series, from }) {
   const started = series === seconds && h("span.wordy", `, when ${name} started`);
   return [
     isWhole ? `Last ${SPANS[page.span].words}` : [`Since ${minute(series.since * 1000)}`, started],
-    hasMore && h("button.plain", { onclick: () => page.set({ span: other }) }, SPANS[other].words),
+    hasMore && h("button.plain", { onclick: () => page.set({ span: other, at: null }) }, SPANS[other].words),
   ];
 }
 
