@@ -137,7 +137,7 @@ pub use op::{Op, OpError, Outcome};
 pub use part::{Part, PartId};
 pub use read::{KeyContent, KeyRead, Sibling};
 pub use register_stamp::RegisterStamp;
-pub use replica::{Conflict, Replica, Staged};
+pub use replica::{Conflict, Deleted, Replica, Staged};
 pub use sketch::{Decoder, Difference, Sketch, SketchError, Symbol};
 pub use store::CellStoreBuilder;
 pub use transfer::{Cursor, Extent, Replaced, Session, Slice, TransferContext};

@@ -20,6 +20,7 @@
 //! |---|---|
 //! | `admission.rs` | which received entries and transfers are accepted |
 //! | `reads.rs`, `conflict.rs` | the content of keys, lists of keys, and conflicts |
+//! | `deleted.rs` | the values that deletes remove, for their undo |
 //! | `views.rs` | reads of many keys at one moment |
 //! | `leases.rs` | time and liveness, and the values that expire |
 //! | `log.rs` | the recent bundles that peers may request |
@@ -30,6 +31,7 @@
 mod admission;
 mod audit;
 mod conflict;
+mod deleted;
 mod incomplete;
 mod leases;
 mod log;
@@ -40,6 +42,7 @@ mod send;
 mod views;
 
 pub use conflict::Conflict;
+pub use deleted::Deleted;
 
 use crate::op::Plan;
 use crate::preview::Preview;

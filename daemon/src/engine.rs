@@ -25,7 +25,9 @@ mod start;
 mod state;
 mod supervisor;
 
-pub(crate) use command::{Command, EngineError, KeyReader, ReplicaSummary, StopMode, StopReason, stopping};
+pub(crate) use command::{
+    Command, EngineError, KeyReader, ReplicaSummary, SaveUndo, StopMode, StopReason, stopping,
+};
 pub(crate) use deferred::DeferredAddresses;
 pub(crate) use hidden_files::HiddenFiles;
 pub(crate) use listen::{addresses_to_bind, unusual_port, usual_port_hint};
@@ -201,14 +203,18 @@ impl Engine {
 
     /// Passes a request to the node, and waits for its reply.
     pub(crate) async fn call<T>(&self, request: Request<T>) -> Result<T, EngineError> {
-        let reply = self.request(|client| Command::Call(request.build_input, client)).await?;
+        let reply = self.request(|client| Command::Call(request.build_input, client.into())).await?;
         Ok((request.read_reply)(reply))
     }
 
     /// Like [`Engine::call`], for a write. Once the driver has it, a missing reply is no refusal.
-    pub(crate) async fn call_write<T>(&self, request: Request<T>) -> Result<T, Failure> {
+    pub(crate) async fn call_write<T>(
+        &self,
+        request: Request<T>,
+        save_undo: Option<SaveUndo>,
+    ) -> Result<T, Failure> {
         let (client, reply) = oneshot::channel();
-        self.send(Command::Call(request.build_input, client))?;
+        self.send(Command::Call(request.build_input, command::Client { reply: client, save_undo }))?;
         let gone = |_| Failure::new(Kind::Gone, "the daemon stopped before it answered").after_write();
         reply.await.map(request.read_reply).map_err(gone)
     }

@@ -35,7 +35,7 @@ use crate::commit::waits::Waits;
 use crate::context::Context;
 use crate::spans::Spans;
 use crate::state::State;
-use crate::{After, BatchId, Event, Output, Path, RequestId, Wait, WriteError};
+use crate::{After, BatchId, Event, Output, Path, RequestId, Undo, Wait, WriteError};
 use chinwag_base::limits::{
     BATCH_OPS_MAX, CHUNK_ENTRIES_MAX, COMMIT_BYTES_MAX, COMMIT_ENTRIES_MAX, PULL_BYTES_MAX, PULL_ENTRIES_MAX,
     UNTHROTTLED_GENERATIONS_MAX,
@@ -75,6 +75,8 @@ pub(crate) struct Commits {
     expired: VecDeque<(Key, Dot)>,
     in_flight: Option<Batch>,
     next_batch: u64,
+    /// Whether the last batch was a write with an undo.
+    was_undo_last: bool,
     /// Whether the next writes are delayed for the clients of the previous batch.
     delay: Option<CommitDelay>,
     /// Clients that wait for other members to store their write.
@@ -99,6 +101,7 @@ impl Commits {
             expired: VecDeque::new(),
             in_flight: None,
             next_batch: 1,
+            was_undo_last: false,
             delay: None,
             waits: Waits::default(),
             writes_from,
@@ -303,7 +306,7 @@ impl Commits {
         let first = replica.position() + 1;
         let replaced = transferred.replaced.clone();
         batch.transferred = Some(transferred);
-        cx.output(Output::Persist { batch: id, first, rows, replaced });
+        cx.output(Output::Persist { batch: id, first, rows, replaced, undo: None });
         self.in_flight = Some(batch);
     }
 
@@ -332,12 +335,20 @@ impl Commits {
         }
 
         let mut batch = self.new_batch(cx);
-        // Own writes are staged first, so they follow exactly the committed writes, which their push names.
-        self.stage_expired(cx, state.replica_mut());
-        if self.delay.is_none() {
-            self.stage_writes(cx, state.replica_mut(), &mut batch);
+        // A write with an undo is alone in its batch, so such writes take turns with the other entries.
+        let is_other_turn = self.was_undo_last && (self.queue.has_received() || !self.expired.is_empty());
+        self.was_undo_last = self.delay.is_none() && self.queue.is_undo_next() && !is_other_turn;
+        let mut undo = None;
+        if self.was_undo_last {
+            undo = self.stage_write_with_undo(cx, state.replica_mut(), &mut batch);
+        } else {
+            // Own writes are staged first, so they follow exactly the committed writes, which their push names.
+            self.stage_expired(cx, state.replica_mut());
+            if self.delay.is_none() {
+                self.stage_writes(cx, state.replica_mut(), &mut batch);
+            }
+            self.stage_received(cx, state, &mut batch);
         }
-        self.stage_received(cx, state, &mut batch);
         if state.replica().staged().is_empty() {
             return Some(batch);
         }
@@ -345,7 +356,7 @@ impl Commits {
         let first = state.replica().position() + 1;
         batch.bundles = state.replica_mut().sign(cx.signer()).to_vec();
         let rows = batch.bundles.iter().cloned().map(Row::Bundle).collect();
-        cx.output(Output::Persist { batch: batch.id, first, rows, replaced: Vec::new() });
+        cx.output(Output::Persist { batch: batch.id, first, rows, replaced: Vec::new(), undo });
         self.in_flight = Some(batch);
         None
     }
@@ -364,19 +375,24 @@ impl Commits {
     /// Stages local writes. Half of each commit is reserved for received entries, if there are any.
     fn stage_writes(&mut self, cx: &mut Context, replica: &mut Replica, batch: &mut Batch) {
         let share = if self.queue.has_received() { COMMIT_ENTRIES_MAX / 2 } else { COMMIT_ENTRIES_MAX };
-        loop {
+        while !self.queue.is_undo_next() {
             let entries_left = share.saturating_sub(replica.staged().len());
             let Some(write) = self.queue.pop_write(entries_left, bytes_left(replica)) else { return };
-            match replica.stage_local(&write.ops, cx.wall()) {
-                Ok(staged) => batch.writes.push((write, staged)),
-                Err(error) if replica.staged().is_empty() => {
-                    cx.reply_to_write(write.request, Err(error.into()))
-                }
-                // A staged write may be the reason for the refusal. The client must be able to read that
-                // write when it gets the error, so the reply waits for the commit.
-                Err(error) => batch.refusals.push((write.request, error)),
-            }
+            stage_write(cx, replica, batch, write);
         }
+    }
+
+    /// Stages the next write. Returns its undo, if it deletes anything.
+    fn stage_write_with_undo(
+        &mut self,
+        cx: &mut Context,
+        replica: &mut Replica,
+        batch: &mut Batch,
+    ) -> Option<Undo> {
+        stage_write(cx, replica, batch, self.queue.pop_write(usize::MAX, usize::MAX)?);
+        let (write, _) = batch.writes.first()?;
+        let deleted = replica.deleted_by(&write.ops);
+        (!deleted.values.is_empty()).then_some(Undo { request: write.request, deleted })
     }
 
     /// Stages received bundles of about `CHUNK_ENTRIES_MAX` entries at most, because applying an entry blocks
@@ -471,6 +487,16 @@ impl Commits {
         for dot in entries {
             self.pending.remove(dot);
         }
+    }
+}
+
+fn stage_write(cx: &mut Context, replica: &mut Replica, batch: &mut Batch, write: Write) {
+    match replica.stage_local(&write.ops, cx.wall()) {
+        Ok(staged) => batch.writes.push((write, staged)),
+        Err(error) if replica.staged().is_empty() => cx.reply_to_write(write.request, Err(error.into())),
+        // A staged write may be the reason for the refusal. The client must be able to read that write when it
+        // gets the error, so the reply waits for the commit.
+        Err(error) => batch.refusals.push((write.request, error)),
     }
 }
 

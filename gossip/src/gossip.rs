@@ -281,8 +281,8 @@ impl Gossip {
             }
 
             // Clients.
-            Input::Write { request, ops, wait, wait_until: until } => {
-                let write = Write { request, ops, wait, until, asked: cx.now() };
+            Input::Write { request, ops, wait, wait_until: until, has_undo } => {
+                let write = Write { request, ops, wait, until, has_undo, asked: cx.now() };
                 if let Err(error) = self.commits.write(cx, state, write) {
                     cx.reply_to_write(request, Err(error));
                 }
@@ -314,6 +314,11 @@ impl Gossip {
                 }
             }
             Input::PersistFailed { batch, why } => self.on_persist_failed(batch, &why),
+            Input::UndoFailed { batch } => {
+                if let Some(batch) = self.commits.take_in_flight_batch(batch) {
+                    batch.abort(cx, state.replica_mut(), &WriteError::UndoFailed);
+                }
+            }
             Input::RequestCheckpoint => {
                 state.cut_log(cx.config().log_bytes_max, usize::MAX);
                 self.checkpoints.request();
@@ -677,13 +682,7 @@ impl Gossip {
         let Gossip { cx, state, .. } = self;
         let rows = batch.transferred.as_ref().map_or(0, |transferred| transferred.rows.len());
         let entries = state.replica().staged().len() + rows;
-        state.replica_mut().abort();
-
-        let writes = batch.writes.iter().map(|(write, _)| &write.request);
-        let requests = writes.chain(batch.refusals.iter().map(|(request, _)| request));
-        for request in requests.filter(|request| !batch.cancelled.contains(request)) {
-            cx.reply_to_write(*request, Err(WriteError::Storage(why.clone())));
-        }
+        batch.abort(cx, state.replica_mut(), &WriteError::Storage(why.clone()));
         cx.event(Event::StorageFailed { entries, why: why.to_string() });
 
         if let Some(rows) = batch.transferred {

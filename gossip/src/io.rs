@@ -105,6 +105,8 @@ pub enum Input {
         /// soon as the online members can't satisfy it, and after
         /// [`WAIT_DEFAULT_MS`](chinwag_base::limits::WAIT_DEFAULT_MS) at the latest.
         wait_until: Option<Moment>,
+        /// Whether the values that it deletes must be saved first. See [`Undo`].
+        has_undo: bool,
     },
     /// A client that will decide by the local state waits until this node has the writes that it has missed,
     /// as far as reachable members have them. Answered by [`Reply::Barrier`], usually at once.
@@ -152,6 +154,10 @@ pub enum Input {
     PersistFailed {
         batch: BatchId,
         why: DiskError,
+    },
+    /// The [`Undo`] of a batch could not be saved, and its rows were not written.
+    UndoFailed {
+        batch: BatchId,
     },
     /// Write a checkpoint now, and drop unneeded rows from the log.
     /// [`Gossip::is_checkpoint_done`] reports the completion.
@@ -242,6 +248,8 @@ pub enum Output {
         /// The values that these rows delete or overwrite on the authority of a single peer.
         /// Save the values durably *before* the rows; if saving fails, the batch has failed.
         replaced: Vec<Replaced>,
+        /// Save this durably before the rows too. If that fails, answer `UndoFailed`.
+        undo: Option<Undo>,
     },
     /// Write this checkpoint atomically, after all earlier batches; then answer `Checkpointed` or
     /// `CheckpointFailed`. The next checkpoint follows only after that answer.
@@ -348,4 +356,15 @@ pub enum WriteError {
     /// The disk refused the write.
     #[error("the disk did not take the write: {0}")]
     Storage(DiskError),
+    /// See [`Input::UndoFailed`].
+    #[error("cannot save the values for an undo")]
+    UndoFailed,
+}
+
+/// The values that a client's write deletes. That write is alone in its batch, so no other one can come between
+/// the reading and the delete, and a failure to save them costs no other write.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Undo {
+    pub request: RequestId,
+    pub deleted: chinwag_crdt::Deleted,
 }

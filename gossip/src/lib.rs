@@ -205,7 +205,7 @@ pub use diagnosis::trace::{Arrival, Delivery, TracedWrite};
 pub use event::{AbandonReason, Event, Path, Refusal};
 pub use gossip::Gossip;
 pub use io::{
-    BarrierError, BarrierPurpose, BatchId, Input, Member, Output, Reply, RequestId, UnreadMail, Wait,
+    BarrierError, BarrierPurpose, BatchId, Input, Member, Output, Reply, RequestId, Undo, UnreadMail, Wait,
     WriteError, Written,
 };
 pub use message::{LogAnswer, MatrixAnswer, Message, Report, Summary, Want, WireRow};

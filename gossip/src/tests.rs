@@ -30,5 +30,6 @@ mod scale;
 mod slow_links;
 mod transfer;
 mod turns;
+mod undo;
 mod urgent;
 mod world;

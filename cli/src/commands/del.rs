@@ -10,19 +10,13 @@ use crate::exit::Abort;
 use crate::render::text;
 use crate::render::value::{brief, key_path};
 use chinwag_api::{
-    CellKind, CellQuery, Client, Exit, Failure, Kind, Operation, Outcome, Pattern, Schema, WriteOp,
-    WriteReply,
+    CellKind, CellQuery, Client, DeleteRequest, Exit, Failure, Kind, Operation, Outcome, Pattern, Schema,
+    WriteOp, WriteReply, WriteRequest,
 };
 use chinwag_base::key::printable;
-use chinwag_base::limits::BATCH_OPS_MAX;
-use clap::ValueEnum as _;
 use selection::Selection;
 use serde::Serialize;
 use std::path::Path;
-
-/// The size of a batch that is repeated because another client keeps writing one of its keys. The daemon saves
-/// a smaller batch sooner, so such a write is less likely to come between that and the delete.
-const CONTENDED_BATCH_KEYS: usize = 256;
 
 /// The most deleted keys that are listed on a terminal.
 const LISTED_KEYS_MAX: usize = 20;
@@ -93,7 +87,7 @@ impl From<Type> for CellKind {
     }
 }
 
-/// The output of `del --json`: the replies to all writes as one, and the command that undoes them.
+/// The output of `del --json`: the reply, and the command that undoes the delete.
 #[derive(Debug, Serialize)]
 struct Deleted<'a> {
     #[serde(flatten)]
@@ -109,7 +103,7 @@ impl Schema for Deleted<'_> {
 impl DelArgs {
     pub(crate) async fn run(mut self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
-        // The daemon's own wait before a delete comes too late for the listing of keys.
+        // The daemon's own wait before a delete comes too late for the guards, which look at the keys.
         let needs_listing = self.keys.iter().any(|key| key.literal().is_none_or(|key| key.ends_with('/')));
         let behind = if needs_listing { client.barrier().await?.behind } else { Vec::new() };
         for key in &mut self.keys {
@@ -128,33 +122,23 @@ impl DelArgs {
             return Err(Failure::new(Kind::BadRequest, message).into());
         }
 
-        let selection = Selection::resolve(&client, &self.keys).await?;
+        let selection = Selection::check(&client, &self.keys).await?;
         if self.dry_run {
             write::warn_if_behind(&mut context.out, &behind)?;
             return selection.print_existing(context, &client).await;
         }
 
-        let mut done = None;
-        let result = self.send(&client, &selection, &mut done).await;
-        if let Some(reply) = &mut done {
-            context.out.on_stored();
-            add_behind(reply, behind);
-            reply.met &= self.wait.wait.is_none() || reply.behind.is_empty();
-        }
-
-        let undo_file = done.as_mut().and_then(|reply| reply.undo_file.take());
+        let mut reply = self.send(&client, &selection).await.map_err(|failure| self.with_hint(failure))?;
+        context.out.on_stored();
+        let undo_file = reply.undo_file.take();
         let command = undo_file.as_ref().map(|file| undo::format_command(&context.out, file));
-        if let Some(reply) = &done
-            && !context.out.json(&Deleted { reply, undo: command.as_deref() })?
-        {
-            self.print(context, &client, reply, &selection, undo_file.as_deref()).await?;
+        if !context.out.json(&Deleted { reply: &reply, undo: command.as_deref() })? {
+            self.print(context, &client, &reply, &selection, undo_file.as_deref()).await?;
         }
         if let Some(command) = command {
             context.out.note(&format!("undo: {command}"))?;
         }
-
-        result?;
-        done.iter().try_for_each(|reply| self.wait.check_complete(&mut context.out, reply))?;
+        self.wait.check_complete(&mut context.out, &reply)?;
         Ok(Exit::Yes)
     }
 
@@ -162,86 +146,36 @@ impl DelArgs {
         matches!(&self.keys[..], [key] if key.literal().is_some())
     }
 
-    fn operations(&self, keys: &[(&str, Option<CellKind>)]) -> Vec<Operation> {
-        let del = |key: &str, kind: Option<Type>| Operation {
-            field: self.field.field.clone(),
-            ..WriteOp::Del { key: key.to_owned(), kind: kind.map(CellKind::from) }.into()
-        };
-        let mut ops = Vec::new();
-        for &(key, kind) in keys {
-            if kind == Some(CellKind::Conflict) {
-                // A pattern deletes all types of a key. For a named key, the daemon asks for `--kind`.
-                ops.extend(Type::value_variants().iter().map(|kind| del(key, Some(*kind))));
-            } else {
-                ops.push(self.condition.clone().apply(del(key, self.kind)));
+    async fn send(&self, client: &Client, selection: &Selection) -> Result<WriteReply, Failure> {
+        let undo = !self.no_undo;
+        if self.is_one_key() {
+            let key = self.keys[0].prefix().to_owned();
+            let del = WriteOp::Del { key, kind: self.kind.map(CellKind::from) };
+            let op =
+                self.condition.clone().apply(Operation { field: self.field.field.clone(), ..del.into() });
+            return write::send(client, &WriteRequest { undo, ..self.wait.request(vec![op]) }).await;
+        }
+
+        let WriteRequest { wait, timeout_ms, .. } = self.wait.request(Vec::new());
+        let request = DeleteRequest { wait, timeout_ms, undo, ..selection.request() };
+        tokio::select! {
+            reply = client.delete(&request) => reply,
+            () = chinwag_os::signal::ctrl_c() => {
+                Err(Failure::new(Kind::Interrupted, "interrupted: some or all of the keys may be deleted"))
             }
         }
-        if ops.is_empty() {
-            // No key has the pattern's name, so this changes nothing.
-            // With `--wait`, it waits until the members have the earlier deletes.
-            ops.push(del(self.keys[0].as_str(), None));
-        }
-        ops
     }
 
-    /// Deletes the selected keys in batches, and merges their replies into `done`.
-    async fn send(
-        &self,
-        client: &Client,
-        selection: &Selection,
-        done: &mut Option<WriteReply>,
-    ) -> Result<(), Failure> {
-        let keys: Vec<(&str, Option<CellKind>)> = selection.keys().collect();
-        let mut left = &keys[..];
-        let mut size = BATCH_OPS_MAX;
-        let failure = loop {
-            let (batch, rest) = left.split_at(size.min(left.len()));
-            let mut request = self.wait.request(self.operations(batch));
-            request.undo = !self.no_undo;
-            request.undo_file = done.as_ref().and_then(|done| done.undo_file.clone());
-            // One unmet wait decides the exit code, so the remaining batches needn't time out too.
-            if done.as_ref().is_some_and(|done| !done.met) {
-                request.wait = None;
-            }
-
-            match write::send(client, &request).await {
-                Ok(reply) => {
-                    *done = Some(merge(done.take(), reply));
-                    if rest.is_empty() {
-                        return Ok(());
-                    }
-                    left = rest;
-                    size = (2 * size).min(BATCH_OPS_MAX);
-                }
-                // Each field of a map counts towards the size of a write.
-                Err(failure) if failure.kind == Kind::TooLarge && batch.len() > 1 => size = batch.len() / 2,
-                Err(failure) if is_contended(&failure) && batch.len() > CONTENDED_BATCH_KEYS => {
-                    size = CONTENDED_BATCH_KEYS;
-                }
-                Err(failure) => break failure,
-            }
-        };
-
-        let failure = match failure.kind {
+    fn with_hint(&self, failure: Failure) -> Failure {
+        match failure.kind {
             _ if self.no_undo => failure,
-            Kind::Storage | Kind::Busy => failure.hint("add --no-undo to delete without saving"),
+            Kind::Storage => failure.hint("add --no-undo to delete without saving"),
             // Without a reply, the daemon may have applied the write.
             Kind::Gone | Kind::Timeout | Kind::Interrupted => {
                 failure.hint("chinwag data snapshots    lists the undo, if anything was deleted")
             }
             _ => failure,
-        };
-
-        Err(match keys.len() {
-            0 | 1 => failure,
-            all => {
-                let deleted = text::thousands((all - left.len()) as u64);
-                failure.because(format!(
-                    "{deleted} deleted; {} may be left",
-                    text::count(left.len() as u64, "key")
-                ))
-            }
-        })
+        }
     }
 
     async fn print(
@@ -253,7 +187,7 @@ impl DelArgs {
         undo_file: Option<&Path>,
     ) -> Result<(), Abort> {
         let out = &mut context.out;
-        let (deleted, absent) = deleted_and_absent(reply, selection);
+        let (deleted, absent) = deleted_and_absent(reply);
 
         let is_terminal = out.is_terminal();
         // The reply lacks the deleted values, so they are read from the undo file.
@@ -296,7 +230,7 @@ impl DelArgs {
                     out.line(&format!("and {} more", text::thousands(unlisted as u64)))?;
                 }
             }
-            for pattern in selection.unmatched() {
+            for pattern in selection.unmatched(&deleted) {
                 out.line(&format!("no key matches {}", printable(pattern.as_str())))?;
             }
             for key in &absent {
@@ -327,50 +261,14 @@ impl DelArgs {
     }
 }
 
-/// The keys that a reply reports as deleted, and the named keys that didn't exist.
-fn deleted_and_absent<'a>(reply: &'a WriteReply, selection: &Selection) -> (Vec<&'a str>, Vec<&'a str>) {
+/// The keys that a reply reports as deleted, and those that didn't exist.
+fn deleted_and_absent(reply: &WriteReply) -> (Vec<&str>, Vec<&str>) {
     let mut deleted: Vec<&str> = Vec::new();
     let mut absent: Vec<&str> = Vec::new();
     for result in &reply.results {
-        match result {
-            Outcome::Del { key, changed: true } => deleted.push(key),
-            // A pattern deletes every type of a key in conflict, also the types that it lacks. So only a
-            // named key counts as absent.
-            Outcome::Del { key, changed: false } if selection.is_named(key) => absent.push(key),
-            _ => {}
+        if let Outcome::Del { key, changed } = result {
+            if *changed { &mut deleted } else { &mut absent }.push(key);
         }
     }
-
-    // A key in conflict has one result for each type.
-    deleted.dedup();
     (deleted, absent)
-}
-
-/// Whether the daemon has deleted nothing, because the key of one operation keeps changing. After any other
-/// `busy`, the write may have been applied.
-fn is_contended(failure: &Failure) -> bool {
-    failure.kind == Kind::Busy && failure.op.is_some()
-}
-
-/// Combines the replies to two batches. The batch that the fewest members have decides the counts.
-fn merge(earlier: Option<WriteReply>, reply: WriteReply) -> WriteReply {
-    let Some(mut all) = earlier else { return reply };
-    if all.met && (!reply.met || reply.holders < all.holders) {
-        all.met = reply.met;
-        all.holders = reply.holders;
-        all.of = reply.of;
-        all.lacking = reply.lacking;
-    }
-    all.token = format!("{},{}", all.token, reply.token).into();
-    all.after_ms += reply.after_ms;
-    all.undo_file = all.undo_file.or(reply.undo_file);
-    all.results.extend(reply.results);
-    add_behind(&mut all, reply.behind);
-    all
-}
-
-fn add_behind(reply: &mut WriteReply, behind: Vec<String>) {
-    reply.behind.extend(behind);
-    reply.behind.sort();
-    reply.behind.dedup();
 }

@@ -56,33 +56,34 @@ async fn set_and_counter_writes_print_their_outcome() {
 }
 
 #[tokio::test]
-async fn del_lists_the_keys_of_a_pattern_on_a_terminal_and_halves_a_write_that_is_too_large() {
-    let env = TestEnv::with_daemon(|request| {
-        if request.path == "/v1/barrier" {
-            return FakeResponse::ok(&chinwag_api::Barrier::default());
+async fn del_lists_the_keys_of_a_pattern_on_a_terminal() {
+    let env = TestEnv::with_daemon(|request| match request.path.as_str() {
+        "/v1/barrier" => FakeResponse::ok(&chinwag_api::Barrier::default()),
+        "/v1/delete" => {
+            let [first, second] = ["a1", "a2"].map(|key| Outcome::Del { key: key.into(), changed: true });
+            let mut reply = write_reply(true, first);
+            reply.results.push(second);
+            FakeResponse::ok(&reply)
         }
-        if request.path.starts_with("/v1/keys") {
-            return FakeResponse::ok(&keys(&["a1", "a2"]));
-        }
-        match &WriteRequest::from_json(request.body.as_bytes()).unwrap().ops[..] {
-            [only] => FakeResponse::ok(&write_reply(
-                true,
-                Outcome::Del { key: only.op.key().into(), changed: true },
-            )),
-            _ => FakeResponse::error(&Failure::new(Kind::TooLarge, "too many fields")),
-        }
+        _ => FakeResponse::ok(&keys(&["a1", "a2"])),
     });
-    let expected =
-        "a1 deleted\na2 deleted\n2 keys deleted · on 2 of 3 members after 188 ms · more copies follow\n";
-    assert_eq!(env.chinwag(&["del", "a*", "--no-undo"]).await, output(0, expected, ""));
+    let expected = "a1 deleted\na2 deleted\nno key matches b*\n\
+        2 keys deleted · on 2 of 3 members after 94 ms · more copies follow\n";
+    assert_eq!(env.chinwag(&["del", "a*", "b*", "--no-undo"]).await, output(0, expected, ""));
 }
 
 #[tokio::test]
-async fn del_reports_a_listing_that_was_behind_although_the_delete_no_longer_is() {
-    let env = TestEnv::with_daemon(|request| match request.path.as_str() {
-        "/v1/barrier" => FakeResponse::ok(&chinwag_api::Barrier { behind: vec!["ada".into()] }),
-        "/v1/write" => FakeResponse::ok(&write_reply(true, Outcome::Del { key: "a1".into(), changed: true })),
-        _ => FakeResponse::ok(&keys(&["a1"])),
+async fn del_reports_a_listing_that_was_behind() {
+    let env = TestEnv::with_daemon(|request| {
+        let reply = write_reply(true, Outcome::Del { key: "a1".into(), changed: true });
+        match request.path.as_str() {
+            "/v1/barrier" => FakeResponse::ok(&chinwag_api::Barrier::default()),
+            "/v1/write" => FakeResponse::ok(&reply),
+            "/v1/delete" => {
+                FakeResponse::ok(&chinwag_api::WriteReply { behind: vec!["ada".into()], ..reply })
+            }
+            _ => FakeResponse::ok(&keys(&["a1"])),
+        }
     });
     assert_eq!(env.chinwag(&["del", "a1", "--no-undo", "--wait", "2"]).await.exit, "0");
     assert_eq!(env.fakes[0].requests().len(), 1, "a plain key needs one request");

@@ -168,7 +168,7 @@ impl BlobStore for OverlayBlobStore {
             let ask = RecordOp::Get { key: RecordKey::Blob(hash), quorum: None };
             let until = clock::now() + FETCH_TIMEOUT;
             let ask = move |request| chinwag_dht::Input::Request { request, op: ask, until }.into();
-            let sent = commands.try_send(Command::Call(Box::new(ask), reply));
+            let sent = commands.try_send(Command::Call(Box::new(ask), reply.into()));
             drop(commands);
             let found = if sent.is_ok() { answer.await.ok() } else { None };
             let mut cache = lock(&cache);

@@ -4,9 +4,11 @@ use super::requests::BuildInput;
 use crate::config::MailFolder;
 use crate::events::LogEvent;
 use crate::roster::{Names, Roster};
+use chinwag_api::export::ExportFile;
 use chinwag_api::{Failure, Kind, Writes};
 use chinwag_base::DiskError;
 use chinwag_base::{Digest, Generation, Moment};
+use chinwag_crdt::Deleted;
 use chinwag_node::queries::{KeyQuestion, KeyReport};
 use chinwag_node::{Input, Node, Reply};
 use chinwag_store::{Compacted, Snapshot};
@@ -17,7 +19,7 @@ pub(crate) enum Command {
     /// Give the node its recovered state, and log the given events about damaged rows.
     Recover(Box<chinwag_gossip::Gossip>, Vec<LogEvent>),
     /// Pass a request to the node, and send back its reply.
-    Call(BuildInput, oneshot::Sender<Reply>),
+    Call(BuildInput, Client),
     /// Pass an input without a reply to the node.
     Input(Box<Input>),
     /// Run a closure on the driver's task. The closure must be quick, because it blocks the node.
@@ -39,6 +41,22 @@ impl Command {
         Command::Input(Box::new(input.into()))
     }
 }
+
+/// The sender of a request to the node.
+pub(crate) struct Client {
+    pub(super) reply: oneshot::Sender<Reply>,
+    /// For a write with an undo, until its batch goes to the disk.
+    pub(super) save_undo: Option<SaveUndo>,
+}
+
+impl From<oneshot::Sender<Reply>> for Client {
+    fn from(reply: oneshot::Sender<Reply>) -> Self {
+        Client { reply, save_undo: None }
+    }
+}
+
+/// Saves the values that a write deletes, on the storage thread. It returns `None` if that has failed.
+pub(crate) type SaveUndo = Box<dyn FnOnce(Deleted) -> Option<ExportFile> + Send>;
 
 /// The in-memory replica at one commit, for comparison with the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

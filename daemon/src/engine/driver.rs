@@ -16,6 +16,7 @@ pub(super) use connections::Connections;
 pub(super) use disks::Disks;
 
 use super::authorizer::Authorizer;
+use super::command::Client;
 use super::gauges::Gauges;
 use super::{Command, Engine, KeyReader, State, StopMode, StopReason, awaited, health};
 use crate::events::{EventSink, Reporter};
@@ -27,19 +28,19 @@ use catalog::CatalogNotifier;
 use chinwag_base::limits::TASK_STUCK_MS;
 use chinwag_base::relay::RelayAddress;
 use chinwag_base::{Core, Generation, Lane, Moment, NodeId, RequestId, WallTime};
-use chinwag_gossip::Input as Gossip;
+use chinwag_gossip::{Input as Gossip, Undo};
 use chinwag_membership::Input as Membership;
 use chinwag_net::transport::NetEvent;
 use chinwag_node::{Event, Input, Node, Output, Reply};
 use chinwag_os::clock::{self, Timer};
 use chinwag_os::{Progress, lock};
-use chinwag_store::{Credentials, DataFile, Past, Request};
+use chinwag_store::{Backup, Credentials, DataFile, Past, Request};
 use disks::DiskEvent;
 use mail::MailWork;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, watch};
 
 /// The shortest pause that counts as a stall: well above a scheduler's delay, well below a probe's timeout.
 const STALL_MIN: Duration = Duration::from_millis(100);
@@ -77,7 +78,7 @@ pub(super) struct Driver {
     gauges: Arc<Mutex<Gauges>>,
     catalog: CatalogNotifier,
     /// Clients that wait for a reply of the node.
-    clients: BTreeMap<RequestId, oneshot::Sender<Reply>>,
+    clients: BTreeMap<RequestId, Client>,
     last_request: u64,
     /// Readings at the last stall of a clock that counts suspends, and of one that doesn't.
     clocks: (Moment, Instant),
@@ -333,7 +334,8 @@ impl Driver {
 
     /// Cancels the requests of clients that have disconnected.
     fn cancel_abandoned_requests(&mut self, now: Moment) {
-        let closed = self.clients.iter().filter(|(_, reply)| reply.is_closed()).map(|(request, _)| *request);
+        let closed =
+            self.clients.iter().filter(|(_, client)| client.reply.is_closed()).map(|(request, _)| *request);
         for request in closed.collect::<Vec<_>>() {
             self.clients.remove(&request);
             self.handle(now, Input::Cancel { request });
@@ -609,8 +611,9 @@ impl Driver {
                     network.close(peer);
                 }
             }
-            Output::Persist { batch, first, rows, replaced } => {
-                self.disks.submit(Request::Commit { batch, first, rows, replaced });
+            Output::Persist { batch, first, rows, replaced, undo } => {
+                let backup = undo.map_or_else(|| replaced.into(), |undo| self.backup_of(undo));
+                self.disks.submit(Request::Commit { batch, first, rows, backup });
             }
             Output::Checkpoint { checkpoint, cut } => {
                 self.disks.submit(Request::Checkpoint { checkpoint, cut });
@@ -646,6 +649,11 @@ impl Driver {
         None
     }
 
+    fn backup_of(&mut self, Undo { request, deleted }: Undo) -> Backup {
+        let save = self.clients.get_mut(&request).and_then(|client| client.save_undo.take());
+        Backup::Undo(Box::new(move || save?(deleted)))
+    }
+
     fn on_access_changed(&mut self) {
         let evictions = self.authorizer.evictions();
         self.authorizer.update(self.node.membership().access_list().clone());
@@ -665,7 +673,7 @@ impl Driver {
             lock(&self.gauges).sole_versions_at_leave = self.hidden_files.sole_versions(&self.node);
         }
         if let Some(client) = self.clients.remove(&request) {
-            let _ = client.send(reply);
+            let _ = client.reply.send(reply);
         }
     }
 

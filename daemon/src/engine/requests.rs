@@ -37,7 +37,7 @@ macro_rules! requests {
 }
 
 requests! {
-    write = gossip::Input::Write { ops: Vec<Op>, wait: Wait, wait_until: Option<Moment> }
+    write = gossip::Input::Write { ops: Vec<Op>, wait: Wait, wait_until: Option<Moment>, has_undo: bool }
         -> Result<Written, WriteError> { Reply::Gossip(gossip::Reply::Written(result)) => result, }
     barrier = gossip::Input::Barrier { purpose: BarrierPurpose, until: Moment }
         -> Result<(), BarrierError> { Reply::Gossip(gossip::Reply::Barrier(result)) => result, }

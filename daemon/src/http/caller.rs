@@ -19,7 +19,7 @@ use crate::ops::keys::write::Batch;
 use axum::extract::FromRequestParts;
 use axum::http::Extensions;
 use axum::http::request::Parts;
-use chinwag_api::{Failure, Kind, Token, WriteReply};
+use chinwag_api::{DeleteRequest, Failure, Kind, Token, WriteReply};
 use chinwag_base::ReservedPrefix;
 use chinwag_base::limits::HTTP_READS_MAX;
 use futures::FutureExt as _;
@@ -109,8 +109,9 @@ impl Caller {
         Some(pass.share().reads().clone())
     }
 
-    pub(super) async fn write(&self, state: &State, batch: Batch) -> Result<WriteReply, Failure> {
-        if matches!(self, Caller::Port(_)) && batch.has_undo() {
+    pub(super) async fn write(&self, state: &State, mut batch: Batch) -> Result<WriteReply, Failure> {
+        let Caller::Port(pass) = self else { return ops::keys::write::write(state, batch).await };
+        if batch.has_undo() {
             return Err(Failure::new(
                 Kind::Refused,
                 "a write on this port cannot have `undo` or `undo_file`",
@@ -118,17 +119,6 @@ impl Caller {
             .because("they name a file on the daemon's machine; nothing was changed")
             .hint("read the values before you delete them"));
         }
-        self.write_with_own_undo(state, batch).await
-    }
-
-    /// Like [`Caller::write`], for a batch whose undo the daemon has chosen. A client of the port must not
-    /// see the reply's `undo_file`.
-    pub(super) async fn write_with_own_undo(
-        &self,
-        state: &State,
-        mut batch: Batch,
-    ) -> Result<WriteReply, Failure> {
-        let Caller::Port(pass) = self else { return ops::keys::write::write(state, batch).await };
         // A condition is about the key of its operation, so this covers conditions too.
         for (index, op) in batch.ops().iter().enumerate() {
             if let Err(mut failure) = check_not_reserved(op.key().as_str()) {
@@ -144,6 +134,25 @@ impl Caller {
             pass.check().await?;
         }
         pass.share().run(bytes, ops::keys::write::write(state, batch)).await
+    }
+
+    /// Deletes the selected keys that match `pattern`, and saves an undo. Call it after the barrier.
+    pub(super) async fn delete_pattern(
+        &self,
+        state: &State,
+        pattern: String,
+        is_selected: impl Fn(&str) -> bool,
+    ) -> Result<(), Failure> {
+        let request = DeleteRequest { patterns: vec![pattern], undo: true, ..DeleteRequest::default() };
+        let delete = ops::keys::write::delete(state, request, is_selected);
+        let Caller::Port(pass) = self else { return delete.await.map(drop) };
+        // The token may have been revoked during the barrier.
+        pass.check().await?;
+        pass.share().run(0, delete).await.map(drop).map_err(|mut failure| {
+            // A hint names the undo file.
+            failure.tries.clear();
+            failure
+        })
     }
 
     /// The offset of the first change at which this client may resume a watch.

@@ -23,8 +23,8 @@ use axum::http::Uri;
 use axum::response::IntoResponse as _;
 use axum::routing::{get, post};
 use chinwag_api::{
-    CellQuery, CellsQuery, Failure, ImportQuery, KeyQuery, KeyWriteQuery, KeysQuery, WriteOp, WriteRequest,
-    paths,
+    CellQuery, CellsQuery, DeleteRequest, Failure, ImportQuery, KeyQuery, KeyWriteQuery, KeysQuery, WriteOp,
+    WriteRequest, paths,
 };
 use futures::TryStreamExt as _;
 
@@ -33,6 +33,7 @@ pub(super) fn routes() -> Router<Api> {
         .route(paths::KEYS, get(list_keys))
         .route(&format!("{}/{{*key}}", paths::KEYS), get(get_key).put(put_key).delete(delete_key))
         .route(paths::WRITE, post(write))
+        .route(paths::DELETE, post(delete))
         .route(paths::BARRIER, post(barrier))
         .route(paths::IMPORT, post(import))
         .route(paths::WATCH, get(sse::watch))
@@ -116,6 +117,11 @@ pub(super) async fn write(daemon: Daemon, caller: Caller, body: Body) -> ApiResu
     let (batch, _body) =
         offload(is_large, || (WriteRequest::from_json(&body).and_then(Batch::new), body)).await?;
     commit(&daemon, &caller, batch?).await
+}
+
+async fn delete(daemon: Daemon, body: Body) -> ApiResult {
+    let reply = ops::keys::write::delete(&daemon, DeleteRequest::from_json(&body)?, |_| true).await?;
+    Ok(offload(true, || (write_status(reply.met), Json(reply)).into_response()).await?)
 }
 
 pub(super) async fn barrier(daemon: Daemon, caller: Caller) -> ApiResult {

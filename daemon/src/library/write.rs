@@ -95,7 +95,6 @@ impl<'a> Write<'a> {
 
     /// Saves the deleted values first, in a file for [`Node::import`](super::Node::import):
     /// [`WriteReply::undo_file`]. Of a batch, only the deletes can be undone.
-    /// It fails with [`ErrorKind::Busy`] if other clients keep writing the key.
     pub fn with_undo(mut self) -> Self {
         self.request.undo = true;
         self

@@ -15,11 +15,12 @@
 
 use crate::backlog::Backlog;
 use crate::commit::transfer_rows::TransferRows;
+use crate::context::Context;
 use crate::state::State;
-use crate::{After, BatchId, Path, RequestId, Wait};
+use crate::{After, BatchId, Path, RequestId, Wait, WriteError};
 use chinwag_base::limits::{STAGED_BYTES_MAX, STAGED_ENTRIES_MAX};
 use chinwag_base::{Moment, ReplicaId};
-use chinwag_crdt::{Bundle, Dot, Op, OpError, Outcome};
+use chinwag_crdt::{Bundle, Dot, Op, OpError, Outcome, Replica};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -31,6 +32,7 @@ pub(crate) struct Write {
     pub(crate) wait: Wait,
     /// The client's deadline for the wait, if it has given one.
     pub(crate) until: Option<Moment>,
+    pub(crate) has_undo: bool,
     /// When the request arrived.
     pub(crate) asked: Moment,
 }
@@ -109,6 +111,10 @@ impl Queue {
             self.received.push_back(received);
         }
         fits
+    }
+
+    pub(crate) fn is_undo_next(&self) -> bool {
+        self.writes.front().is_some_and(|write| write.has_undo)
     }
 
     /// Removes and returns the next write, if it has at most `ops_max` operations and `bytes_max` bytes.
@@ -248,6 +254,16 @@ impl Batch {
             received: Vec::new(),
             transferred: None,
             is_pushed: false,
+        }
+    }
+
+    /// Drops the staged entries of a batch that is not durable, and sends its clients `error`.
+    pub(crate) fn abort(&self, cx: &mut Context, replica: &mut Replica, error: &WriteError) {
+        replica.abort();
+        let writes = self.writes.iter().map(|(write, _)| &write.request);
+        let requests = writes.chain(self.refusals.iter().map(|(request, _)| request));
+        for request in requests.filter(|request| !self.cancelled.contains(request)) {
+            cx.reply_to_write(*request, Err(error.clone()));
         }
     }
 

@@ -108,6 +108,8 @@ pub(super) struct Node {
     pub(super) fitting_rows: usize,
     /// The values saved before a state transfer deleted or overwrote them.
     pub(super) replaced: Vec<Replaced>,
+    /// The undos that this node has saved.
+    pub(super) undos: Vec<crate::Undo>,
     /// Whether saving the values that a transfer replaces fails.
     pub(super) cannot_save: bool,
     pub(super) generation: u64,
@@ -626,11 +628,25 @@ impl World {
         wait: Wait,
         timeout: Option<Duration>,
     ) -> RequestId {
+        let wait_until = timeout.map(|p| self.hosts.now() + p);
+        self.ask(node, |request| Input::Write { request, ops, wait, wait_until, has_undo: false })
+    }
+
+    pub(super) fn write_with_undo(&mut self, node: usize, ops: Vec<Op>) -> RequestId {
+        self.ask(node, |request| Input::Write {
+            request,
+            ops,
+            wait: Wait::Local,
+            wait_until: None,
+            has_undo: true,
+        })
+    }
+
+    fn ask(&mut self, node: usize, input: impl FnOnce(RequestId) -> Input) -> RequestId {
         self.number += 1;
         let request = RequestId(self.number);
         self.asked.insert(request, (node, self.nodes[node].generation));
-        let wait_until = timeout.map(|p| self.hosts.now() + p);
-        self.handle(node, Input::Write { request, ops, wait, wait_until });
+        self.handle(node, input(request));
         request
     }
 
@@ -705,7 +721,7 @@ impl chinwag_world::World for World {
             Output::Send { to, lane, message } => {
                 to.into_iter().for_each(|to| self.send(node, to, lane, message.clone()));
             }
-            Output::Persist { batch, first, rows, replaced } => {
+            Output::Persist { batch, first, rows, replaced, undo } => {
                 let state = &mut self.nodes[node];
                 assert!(state.in_flight.is_none(), "one batch is at the disk at a time");
                 if state.cannot_save && !replaced.is_empty() {
@@ -713,7 +729,12 @@ impl chinwag_world::World for World {
                     return self.handle(node, Input::PersistFailed { batch, why });
                 }
 
+                if state.cannot_save && undo.is_some() {
+                    return self.handle(node, Input::UndoFailed { batch });
+                }
+
                 state.replaced.extend(replaced);
+                state.undos.extend(undo);
                 assert!(!rows.is_empty());
                 let limit = 2 * ENTRY_BYTES_MAX;
                 assert!(rows.iter().all(|row| codec::encode(row).len() <= limit), "a row has a bound");

@@ -30,7 +30,7 @@ use crate::overlay::{
 use crate::paths;
 use crate::reach::Reach;
 use crate::status::{Status, Version};
-use crate::write::{Barrier, WriteReply, WriteRequest};
+use crate::write::{Barrier, DeleteRequest, WriteReply, WriteRequest};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -201,6 +201,17 @@ impl Client {
         let default_ms = (waits > 0).then_some(waits * chinwag_base::limits::WAIT_DEFAULT_MS);
         let wait_ms = request.timeout_ms.or(default_ms);
         self.post_write(paths::WRITE, request, self.timeout_for(wait_ms)).await
+    }
+
+    /// Deletes keys by name and by pattern.
+    ///
+    /// # Errors
+    /// An error reply, or a transport error. After either, some keys may be deleted.
+    pub async fn delete(&self, request: &DeleteRequest) -> Result<WriteReply, Failure> {
+        /// For the writes of a state at its limit, on a slow disk.
+        const WRITES_TIMEOUT: Duration = Duration::from_hours(1);
+        let timeout = self.timeout_for(request.timeout_ms).saturating_add(WRITES_TIMEOUT);
+        self.post_bulk_write(paths::DELETE, request, timeout).await
     }
 
     /// Waits for the writes that the daemon has missed, as a removal does. Call this before you list keys or

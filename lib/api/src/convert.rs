@@ -3,7 +3,7 @@
 
 use crate::{Bytes, Cell, CellKind, Content, Count, Expiry, Sibling, Token};
 use chinwag_base::{Key, NodeId, ReplicaId, codec, hex};
-use chinwag_crdt::{Dot, Dots, KeyContent, Kind, Lease, Replica};
+use chinwag_crdt::{Dot, Dots, KeyContent, KeyRead, Kind, Lease, Replica};
 
 /// The length of an [`id_suffix`].
 pub const ID_SUFFIX_CHARS: usize = 4;
@@ -99,7 +99,12 @@ pub fn id_suffix(id: &NodeId) -> String {
 
 /// The line of an export that has the content of `key` in `replica`; `None` if the key is absent.
 pub fn exported_cell(replica: &Replica, key: &Key) -> Option<Cell> {
-    let content = content(&replica.get(key)?, false, &|dot| dot.replica.node.short());
-    let includes = replica.increments(key).as_ref().map(writes_token);
-    Some(Cell { includes, ..to_api_cell(key, content, &replica.expiries(key)) })
+    Some(Cell { version: None, ..exported_read(key, &replica.read(key)?) })
+}
+
+/// The line of an export for a key that has been read.
+pub fn exported_read(key: &Key, read: &KeyRead) -> Cell {
+    let content = content(&read.content, false, &|dot| dot.replica.node.short());
+    let includes = read.increments.as_ref().map(writes_token);
+    Cell { version: read.version, includes, ..to_api_cell(key, content, &read.expiries) }
 }

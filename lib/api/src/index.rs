@@ -38,6 +38,7 @@ const ENDPOINTS: &[(&str, &str, &str, &str)] = &[
     ("PUT", paths::KEYS, "/KEY", "sets a key to the request's body"),
     ("DELETE", paths::KEYS, "/KEY", "deletes a key"),
     ("POST", paths::WRITE, "", "writes, all of them or none"),
+    ("POST", paths::DELETE, "", "deletes many keys, by name or by pattern"),
     ("POST", paths::BARRIER, "", "waits for missed writes, as a removal does"),
     ("POST", paths::IMPORT, "", "writes the keys of an export or of a snapshot"),
     ("GET", paths::ANSWERS, "/KEY", "the value of a key on each member"),

@@ -31,6 +31,7 @@
 //! | `GET /v1/keys/KEY?field=&token=` | the plain value |
 //! | `PUT /v1/keys/KEY?field=&wait=&ttl_ms=&ephemeral`, the value as its body; `DELETE /v1/keys/KEY?field=&wait=&undo` | [`WriteReply`] |
 //! | `POST /v1/write` [`WriteRequest`] | [`WriteReply`] |
+//! | `POST /v1/delete` [`DeleteRequest`] | [`WriteReply`] |
 //! | `POST /v1/barrier` | [`Barrier`] |
 //! | `POST /v1/import?` [`ImportQuery`], an export as its body | [`Imported`] |
 //! | `GET /v1/watch?pattern=&current&position=` | server-sent [`WatchItem`] |
@@ -200,6 +201,6 @@ pub use status::{
 };
 pub use trace::{Trace, TraceMember, TracePath};
 pub use write::{
-    Barrier, Condition, KeyWriteQuery, Operation, Outcome, ReplacedValue, Wait, WriteOp, WriteReply,
-    WriteRequest,
+    Barrier, Condition, DeleteRequest, KeyWriteQuery, Operation, Outcome, ReplacedValue, Wait, WriteOp,
+    WriteReply, WriteRequest,
 };

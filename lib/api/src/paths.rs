@@ -35,6 +35,8 @@ pub const WRITES: &str = "/v1/writes";
 pub const KEYS: &str = "/v1/keys";
 /// `POST`: [`WriteReply`](crate::WriteReply).
 pub const WRITE: &str = "/v1/write";
+/// `POST` a [`DeleteRequest`](crate::DeleteRequest): [`WriteReply`](crate::WriteReply).
+pub const DELETE: &str = "/v1/delete";
 /// `POST`: [`Barrier`](crate::Barrier).
 pub const BARRIER: &str = "/v1/barrier";
 /// `POST` an export: [`Imported`](crate::Imported).

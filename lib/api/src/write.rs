@@ -34,6 +34,35 @@ pub struct WriteRequest {
     pub undo_file: Option<PathBuf>,
 }
 
+/// `POST /v1/delete`: deletes any number of keys, in several writes. The reply is a [`WriteReply`] with one result
+/// for each key, sorted. After an error the first keys may be deleted, which the error says.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct DeleteRequest {
+    /// Keys by their exact names. They needn't exist.
+    pub keys: Vec<String>,
+    /// Each deletes the keys that `GET /v1/keys` lists for it, with all their types.
+    pub patterns: Vec<String>,
+    /// As in [`WriteRequest`]. It begins after the last write, and is for all writes that the daemon has then.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wait: Option<Wait>,
+    /// As in [`WriteRequest`]. The writes themselves don't count.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timeout_ms: Option<u64>,
+    /// Save the deleted values first, in [`WriteReply::undo_file`].
+    pub undo: bool,
+}
+
+impl DeleteRequest {
+    /// Parses a request's body.
+    ///
+    /// # Errors
+    /// A [`Kind::BadRequest`](crate::Kind::BadRequest) that names the invalid part.
+    pub fn from_json(body: &[u8]) -> Result<Self, Failure> {
+        json::parse(body)
+    }
+}
+
 impl WriteRequest {
     /// Parses a request's body, and refuses unknown fields, so that a mistyped `kind` can't make a delete
     /// remove every type.

@@ -201,6 +201,8 @@ pub enum Output {
         /// Values that these rows delete on a single peer's authority. Save the values durably *before* the
         /// rows; if saving fails, the batch has failed.
         replaced: Vec<Replaced>,
+        /// Save this durably before the rows too. If that fails, answer gossip with `UndoFailed`.
+        undo: Option<chinwag_gossip::Undo>,
     },
     /// Write this checkpoint atomically, after all earlier batches; then answer gossip with `Checkpointed` or
     /// `CheckpointFailed`.

@@ -227,7 +227,7 @@ impl World {
 
     fn write(&mut self, id: NodeId, request: u64, op: Op, wait: Wait) {
         let request = RequestId(request);
-        self.input(id, Gossip::Write { request, ops: vec![op], wait, wait_until: None });
+        self.input(id, Gossip::Write { request, ops: vec![op], wait, wait_until: None, has_undo: false });
     }
 
     fn request_record_op(&mut self, id: NodeId, ask: chinwag_dht::RecordOp) -> chinwag_dht::Reply {

@@ -62,5 +62,5 @@ pub use error::{ErrorKind, StoreError};
 pub use layout::{DataFile, FileGroup, replaced_file_name};
 pub use past::{Past, TimedWrite};
 pub use side_file::{SideContent, SideFile};
-pub use state::{Compacted, ExaminedStore, RedeemOutcome, Snapshot, StorageEvent, salvaged};
+pub use state::{Backup, Compacted, ExaminedStore, RedeemOutcome, Snapshot, StorageEvent, salvaged};
 pub use storage::{Loader, Notice, Opened, Request, Saver, Storage};

@@ -25,6 +25,7 @@
 //! because the content of the disk is unknown after a failed fsync.
 
 pub(crate) mod acknowledged;
+mod backup;
 mod cells;
 pub(crate) mod confirmed;
 mod examine;
@@ -40,6 +41,7 @@ mod storage;
 mod tables;
 mod writer;
 
+pub use backup::Backup;
 pub(crate) use examine::examine;
 pub use examine::{ExaminedStore, Snapshot};
 pub use invites::RedeemOutcome;

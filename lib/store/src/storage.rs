@@ -24,11 +24,11 @@ use crate::layout::DataFile;
 use crate::members::MembersWriter;
 use crate::past::Past;
 use crate::state::{
-    Compacted, ExaminedStore, JoinerProof, OpenInvite, RedeemOutcome, Snapshot, StateStorage,
+    Backup, Compacted, ExaminedStore, JoinerProof, OpenInvite, RedeemOutcome, Snapshot, StateStorage,
 };
 use chinwag_base::auth::invite::Secret;
 use chinwag_base::{Digest, DiskError, InviteProof, NodeId, Role, WallTime};
-use chinwag_crdt::{Checkpoint, Replaced, Row};
+use chinwag_crdt::{Checkpoint, Row};
 use chinwag_dht::{Blob, Change, Id, LoadId};
 use chinwag_membership::StoredMembers;
 use chinwag_node::Node;
@@ -53,8 +53,8 @@ pub struct Storage {
 /// Work for the disk. The requests for one file run in their order.
 #[derive(Debug)]
 pub enum Request {
-    /// Saves the `replaced` values, and then appends `rows` to the log from the position `first`.
-    Commit { batch: chinwag_gossip::BatchId, first: u64, rows: Vec<Row>, replaced: Vec<Replaced> },
+    /// Saves `backup`, and then appends `rows` to the log from the position `first`.
+    Commit { batch: chinwag_gossip::BatchId, first: u64, rows: Vec<Row>, backup: Backup },
     /// Writes a checkpoint, and deletes the rows of the log that it covers, up to the position `cut`. Later
     /// commits may be reported first.
     Checkpoint { checkpoint: Box<Checkpoint>, cut: u64 },
@@ -82,9 +82,7 @@ impl Storage {
     /// Queues a request, and never waits for the disk.
     pub fn submit(&self, request: Request) {
         match request {
-            Request::Commit { batch, first, rows, replaced } => {
-                self.state.commit(batch, first, rows, replaced)
-            }
+            Request::Commit { batch, first, rows, backup } => self.state.commit(batch, first, rows, backup),
             Request::Checkpoint { checkpoint, cut } => self.state.checkpoint(checkpoint, cut),
             Request::Compact { cut, reply } => self.state.compact(cut, reply),
             Request::Snapshot => self.state.snapshot(),

@@ -6,7 +6,6 @@ use chinwag_harness::disk::Tmpfs;
 use chinwag_harness::transcript::assert_transcript;
 use chinwag_harness::{TestEnv, add, del, incr, register, set, wait_converged};
 use std::cell::Cell;
-use std::time::Duration;
 
 /// Splits a printed command whose arguments have no spaces.
 fn words(command: &str) -> Vec<&str> {
@@ -75,11 +74,10 @@ async fn an_undo_has_every_write_that_the_delete_has_removed() {
 
     let is_deleted = Cell::new(false);
     let increments = Cell::new(1);
-    let write = async {
+    let write = async || {
         while !is_deleted.get() {
             alpha.write(vec![incr("n", 1)]).await.unwrap();
             increments.set(increments.get() + 1);
-            tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
     let delete = async {
@@ -87,19 +85,28 @@ async fn an_undo_has_every_write_that_the_delete_has_removed() {
         is_deleted.set(true);
         output
     };
-    let ((), deleted) = tokio::join!(write, delete);
+    let ((), (), (), deleted) = tokio::join!(write(), write(), write(), delete);
 
-    // On a busy machine `del` may give up, and then it has deleted nothing.
-    let saved = if deleted.code == 0 {
-        let reply = deleted.json();
-        let file = std::fs::read(words(reply["undo"].as_str().unwrap())[3]).unwrap();
-        serde_json::from_slice::<serde_json::Value>(&file).unwrap()["count"].as_i64().unwrap()
-    } else {
-        deleted.assert_stderr("other clients keep writing it");
-        0
-    };
+    let file = std::fs::read(words(deleted.exits(0).json()["undo"].as_str().unwrap())[3]).unwrap();
+    let saved = serde_json::from_slice::<serde_json::Value>(&file).unwrap()["count"].as_i64().unwrap();
     let left = env.run("get n").await.out.trim().parse::<i64>().unwrap_or(0);
     assert_eq!(saved + left, increments.get());
+}
+
+#[tokio::test]
+async fn a_delete_that_fails_after_its_first_write_says_so_and_names_its_undo() {
+    let env = TestEnv::new();
+    let alpha = env.start_founder("alpha").await;
+    alpha.write((0..BATCH_OPS_MAX).map(|n| set(format!("many/{n}"), "v")).collect()).await.unwrap();
+    let ops = [set("mixed", "v"), incr("mixed", 3)].map(|op| Operation { concurrent: true, ..op.into() });
+    alpha.client.write(&WriteRequest { ops: ops.into(), ..WriteRequest::default() }).await.unwrap();
+
+    let failed =
+        env.cli(["del", "many/*", "mixed"]).await.assert_stderr("deleted before that; 1 may be left");
+    assert_eq!((failed.code != 0, env.run("keys").await.out.as_str()), (true, "mixed\n"));
+    let (_, undo) = failed.err.split_once("data import ").expect(&failed.err);
+    env.cli([&["data", "import"], &words(undo)[..3]].concat()).await.exits(0);
+    assert_eq!(env.run("keys").await.out.lines().count(), BATCH_OPS_MAX + 1);
 }
 
 #[tokio::test]

@@ -216,7 +216,7 @@ impl Scenario {
                 let op = chinwag_crdt::Op::Set { key, value: value("v0") };
                 let request = RequestId(1_000 + self.request);
                 let wait = chinwag_gossip::Wait::All;
-                self.handle(me, Gossip::Write { request, ops: vec![op], wait, wait_until: None });
+                self.handle(me, Gossip::Write { request, ops: vec![op], wait, wait_until: None, has_undo: false });
             }
             _ => {}
         }
@@ -231,7 +231,7 @@ impl Scenario {
             ];
             let request = RequestId(1);
             let wait = chinwag_gossip::Wait::All;
-            self.handle(samples::id(n), Gossip::Write { request, ops, wait, wait_until: None });
+            self.handle(samples::id(n), Gossip::Write { request, ops, wait, wait_until: None, has_undo: false });
         }
     }
 

@@ -361,7 +361,7 @@ impl World {
             [Wait::Local, Wait::Majority, Wait::All, Wait::Count(usize::from(wait))][usize::from(wait) % 4];
         let request = RequestId(self.request());
         let wait_until = Some(self.now + Duration::from_secs(2));
-        self.handle(Gossip::Write { request, ops: vec![op], wait, wait_until });
+        self.handle(Gossip::Write { request, ops: vec![op], wait, wait_until, has_undo: false });
     }
 
     fn dht_request(&mut self, kind: u8, key: u8, quorum: u8) {

@@ -62,7 +62,7 @@ impl BatchArgs {
         let has_undo = !self.no_undo && ops.iter().any(is_delete);
         let request = WriteRequest { undo: has_undo, ..self.wait.request(ops.clone()) };
         let reply = write::send(&client, &request).await.map_err(|mut failure| {
-            if has_undo && matches!(failure.kind, Kind::Storage | Kind::Busy) {
+            if has_undo && failure.kind == Kind::Storage {
                 failure = failure.hint("add --no-undo to delete without saving");
             }
             match failure.op.and_then(|op| numbers.get(op)) {

@@ -3,34 +3,26 @@
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::text;
-use chinwag_api::{CellKind, Client, Exit, Failure, KeyRow, Keys, KeysQuery, Kind, Pattern};
+use chinwag_api::{Client, DeleteRequest, Exit, Failure, KeyRow, Keys, KeysQuery, Kind, Pattern};
 use chinwag_base::Key;
 use chinwag_base::key::printable;
-use std::collections::BTreeMap;
 
-/// The named keys, whether they exist or not, and the keys that match a pattern.
+/// The arguments: each has a wildcard, or else is exactly one key.
 #[derive(Debug, Default)]
 pub(super) struct Selection {
-    /// Each key, with its type if a pattern has matched it.
-    keys: BTreeMap<String, Option<CellKind>>,
-    unmatched: Vec<Pattern>,
+    keys: Vec<String>,
+    patterns: Vec<Pattern>,
 }
 
 impl Selection {
-    /// Lists the keys of each argument that has a wildcard. Any other argument is exactly one key.
-    ///
     /// # Errors
     /// `bad_request` for an invalid key, or for an argument that is only the beginning of keys, such as
     /// `cfg/`. It may be `cfg/$name` with an empty variable.
-    pub(super) async fn resolve(client: &Client, args: &[Pattern]) -> Result<Self, Failure> {
+    pub(super) async fn check(client: &Client, args: &[Pattern]) -> Result<Self, Failure> {
         let mut selection = Selection::default();
         for arg in args {
             let Some(key) = arg.literal() else {
-                let rows = list(client, arg.as_str()).await?;
-                if rows.is_empty() {
-                    selection.unmatched.push(arg.clone());
-                }
-                selection.keys.extend(rows.into_iter().map(|row| (row.key, Some(row.kind))));
+                selection.patterns.push(arg.clone());
                 continue;
             };
 
@@ -47,35 +39,32 @@ impl Selection {
                 ))
                 .hint(format!("chinwag keys {pattern}")));
             }
-            selection.keys.entry(key.to_owned()).or_insert(None);
+            selection.keys.push(key.to_owned());
         }
         Ok(selection)
     }
 
-    /// The keys in order, each with its type if a pattern has matched it.
-    pub(super) fn keys(&self) -> impl ExactSizeIterator<Item = (&str, Option<CellKind>)> {
-        self.keys.iter().map(|(key, kind)| (key.as_str(), *kind))
+    pub(super) fn request(&self) -> DeleteRequest {
+        let patterns = self.patterns.iter().map(|pattern| pattern.as_str().to_owned()).collect();
+        DeleteRequest { keys: self.keys.clone(), patterns, ..DeleteRequest::default() }
     }
 
-    /// Whether `key` was named, and matches no pattern.
-    pub(super) fn is_named(&self, key: &str) -> bool {
-        self.keys.get(key) == Some(&None)
-    }
-
-    /// The patterns that match no key.
-    pub(super) fn unmatched(&self) -> &[Pattern] {
-        &self.unmatched
+    /// The patterns that match none of these keys.
+    pub(super) fn unmatched(&self, deleted: &[&str]) -> impl Iterator<Item = &Pattern> {
+        self.patterns.iter().filter(|pattern| !deleted.iter().any(|key| pattern.matches(key)))
     }
 
     /// Prints the selected keys that exist, for `--dry-run`.
     pub(super) async fn print_existing(self, context: &mut Context, client: &Client) -> Result<Exit, Abort> {
         let mut keys = Vec::new();
-        for (key, kind) in self.keys {
-            keys.extend(match kind {
-                Some(kind) => Some(KeyRow { key, kind }),
-                None => first_match(client, &key).await?.filter(|first| first.key == key),
-            });
+        for pattern in &self.patterns {
+            keys.extend(list(client, pattern.as_str()).await?);
         }
+        for key in &self.keys {
+            keys.extend(first_match(client, key).await?.filter(|first| first.key == *key));
+        }
+        keys.sort_by(|one, other| one.key.cmp(&other.key));
+        keys.dedup_by(|later, first| later.key == first.key);
         let all = Keys { keys, next: None };
         if !context.out.json(&all)? {
             all.keys.iter().try_for_each(|row| context.out.line(&printable(&row.key)))?;

@@ -130,6 +130,7 @@ impl Disks {
                 lock(&self.gauges).transfer_fault = Some((now, why.clone()));
                 Some(Gossip::PersistFailed { batch, why })
             }
+            StorageEvent::UndoFailed(batch) => Some(Gossip::UndoFailed { batch }),
             StorageEvent::Checkpointed => Some(Gossip::Checkpointed),
             StorageEvent::CheckpointFailed(why) => {
                 for client in self.compactions.drain(..) {

@@ -165,7 +165,14 @@ impl World {
         let request = RequestId(self.requests);
         self.handle(
             host,
-            chinwag_gossip::Input::Write { request, ops, wait: Wait::Local, wait_until: None }.into(),
+            chinwag_gossip::Input::Write {
+                request,
+                ops,
+                wait: Wait::Local,
+                wait_until: None,
+                has_undo: false,
+            }
+            .into(),
         );
     }
 

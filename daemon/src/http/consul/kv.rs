@@ -15,15 +15,11 @@ use chinwag_api::{Cell, CellsQuery, Content, Failure, KeysQuery, Kind, Pattern, 
 use chinwag_base::ReservedPrefix;
 use chinwag_base::limits::{CONSUL_ANSWER_BYTES_MAX, CONSUL_LISTS_MAX};
 use serde_json::{Map, Value, json};
-use std::path::PathBuf;
 use tokio::sync::Semaphore;
-
-/// Keys that one write deletes.
-const DELETE_BATCH_KEYS: usize = 256;
 
 /// One write can wake hundreds of clients that watch a prefix. They build their lists in turn.
 static LISTS: Semaphore = Semaphore::const_new(CONSUL_LISTS_MAX);
-/// The delete of a prefix holds the values of a batch while it saves them, so it takes a turn too.
+/// The delete of a prefix holds the list of its keys, so it takes a turn too.
 static PREFIX_DELETES: Semaphore = Semaphore::const_new(CONSUL_LISTS_MAX);
 
 /// A `GET` of keys.
@@ -154,47 +150,8 @@ pub(super) async fn delete_prefix(
     prefix: &str,
 ) -> Result<Response, ConsulError> {
     let _turn = PREFIX_DELETES.acquire().await;
-    let mut undo_file = None;
-    let mut cursor = None;
-    loop {
-        let query = KeysQuery { pattern: Some(pattern_of(prefix)), cursor, ..KeysQuery::default() };
-        let page = read::keys(state, query).await?;
-        let keys: Vec<String> =
-            page.keys.into_iter().map(|row| row.key).filter(|key| is_listed(prefix, key)).collect();
-        delete_with_undo(state, caller, &keys, &mut undo_file).await?;
-        cursor = page.next;
-        if cursor.is_none() {
-            return Ok(done());
-        }
-    }
-}
-
-/// Continues `undo_file`, or sets it to a new one.
-async fn delete_with_undo(
-    state: &State,
-    caller: &Caller,
-    mut keys: &[String],
-    undo_file: &mut Option<PathBuf>,
-) -> Result<(), Failure> {
-    let mut batch_keys = DELETE_BATCH_KEYS;
-    while !keys.is_empty() {
-        let (batch, rest) = keys.split_at(batch_keys.min(keys.len()));
-        let ops = batch.iter().map(|key| WriteOp::Del { key: key.clone(), kind: None }.into()).collect();
-        let request =
-            WriteRequest { ops, undo: true, undo_file: undo_file.clone(), ..WriteRequest::default() };
-        match caller.write_with_own_undo(state, Batch::new(request)?).await {
-            Ok(reply) => {
-                *undo_file = reply.undo_file.or(undo_file.take());
-                keys = rest;
-            }
-            // The deletions of several large sets or maps may not fit one entry.
-            Err(failure) if failure.kind == Kind::TooLarge && batch.len() > 1 => batch_keys = batch.len() / 2,
-            // The file has been removed meanwhile, and the error names its path. The rest gets a new file.
-            Err(failure) if failure.kind == Kind::BadRequest && undo_file.is_some() => *undo_file = None,
-            Err(failure) => return Err(failure),
-        }
-    }
-    Ok(())
+    caller.delete_pattern(state, pattern_of(prefix), |key| is_listed(prefix, key)).await?;
+    Ok(done())
 }
 
 async fn write(state: &State, caller: &Caller, op: WriteOp) -> Result<Response, ConsulError> {

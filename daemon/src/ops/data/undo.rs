@@ -69,26 +69,44 @@ pub fn is_one_type(path: &Path) -> bool {
     path.to_string_lossy().ends_with(ONE_TYPE_SUFFIX)
 }
 
-/// Durably appends `cells` to an undo file. The result locks the file against other requests, and
-/// against its removal.
+/// Like [`append`], on another thread, and then [removes old files](remove_old).
+pub(crate) async fn save(state: &State, target: UndoTarget, cells: Vec<Cell>) -> Result<ExportFile, Failure> {
+    let dir = state.data_dir().path().to_owned();
+    let saved = spawn_blocking(move || append(&dir, target, &cells)).await;
+    let file = saved.map_err(|error| Failure::new(Kind::Internal, error.to_string()))??;
+    remove_old(state, file.path()).await;
+    Ok(file)
+}
+
+/// Durably appends `cells` to an undo file in the data directory `dir`. It blocks. The result locks the file
+/// against other requests, and against its removal.
 ///
 /// # Errors
 /// `storage` if the disk or [`UNDO_BYTES_MAX`] has no room; `bad_request` if an earlier file is not an undo
 /// file of this daemon. The file is unchanged then.
-pub(crate) async fn save(state: &State, target: UndoTarget, cells: Vec<Cell>) -> Result<ExportFile, Failure> {
-    let dir = state.data_dir().path().to_owned();
-    let past = state.engine().await?.past().clone();
-    let is_in_history = move |file: &UndoFile| history::has_all_values(&past, file);
-    let saved = spawn_blocking(move || save_within(&dir, target, &cells, UNDO_BYTES_MAX, is_in_history));
-    saved.await.map_err(|error| Failure::new(Kind::Internal, error.to_string()))?
+pub(crate) fn append(dir: &Path, target: UndoTarget, cells: &[Cell]) -> Result<ExportFile, Failure> {
+    append_within(dir, target, cells, UNDO_BYTES_MAX)
 }
 
-fn save_within(
+/// Removes the undo files for which `newest` has left no room.
+pub(crate) async fn remove_old(state: &State, newest: &Path) {
+    let Ok(engine) = state.engine().await else { return };
+    let dir = state.data_dir().path().to_owned();
+    let newest = newest.to_owned();
+    let past = engine.past().clone();
+    // After a failure, the next save tries again.
+    let _ = spawn_blocking(move || {
+        limit_count(&dir, &newest, |file| history::has_all_values(&past, file));
+        limit_bytes(&dir, &newest, UNDO_BYTES_MAX);
+    })
+    .await;
+}
+
+fn append_within(
     dir: &Path,
     target: UndoTarget,
     cells: &[Cell],
     bytes_max: u64,
-    is_in_history: impl Fn(&UndoFile) -> bool,
 ) -> Result<ExportFile, Failure> {
     let new = |prefix, suffix| {
         dir.join(format!("{prefix}{}{suffix}", jiff::Timestamp::now().strftime("%Y-%m-%d-%H%M%S-%6f")))
@@ -100,8 +118,8 @@ fn save_within(
         UndoTarget::Restore => new(RESTORE_PREFIX, SUFFIX),
         UndoTarget::Record => new(RECORD_PREFIX, SUFFIX),
         UndoTarget::Earlier(path) if list(dir, UNDO_PREFIX).iter().any(|file| file.path == path) => path,
-        UndoTarget::Earlier(path) => {
-            return Err(Failure::new(Kind::BadRequest, format!("there is no undo file {}", path.display())));
+        UndoTarget::Earlier(_) => {
+            return Err(Failure::new(Kind::BadRequest, "there is no undo file to continue at this path"));
         }
     };
 
@@ -121,20 +139,17 @@ fn save_within(
         file.roll_back();
         return Err(failed(error));
     }
-
-    limit_count(dir, &file, is_in_history);
-    limit_bytes(dir, &file, bytes_max);
     Ok(file)
 }
 
 /// Removes files of the kind of `newest` until [`UNDO_FILES_MAX`] are left. Deletes and restores are counted
 /// apart, so that a script that deletes keys all day doesn't displace the file of a restore.
-fn limit_count(dir: &Path, newest: &ExportFile, is_in_history: impl Fn(&UndoFile) -> bool) {
-    let name = newest.path().file_name().unwrap_or_default().to_string_lossy();
+fn limit_count(dir: &Path, newest: &Path, is_in_history: impl Fn(&UndoFile) -> bool) {
+    let name = newest.file_name().unwrap_or_default().to_string_lossy();
     let prefix = [DELETE_PREFIX, RECORD_PREFIX].into_iter().find(|prefix| name.starts_with(prefix));
     let prefix = prefix.unwrap_or(RESTORE_PREFIX);
     let mut others = list(dir, prefix);
-    others.retain(|file| file.path != newest.path());
+    others.retain(|file| file.path != newest);
     let mut excess = (others.len() + 1).saturating_sub(UNDO_FILES_MAX);
 
     let oldest_first: Vec<&UndoFile> = others.iter().skip(UNDO_FILES_RECENT - 1).rev().collect();
@@ -152,9 +167,9 @@ fn limit_count(dir: &Path, newest: &ExportFile, is_in_history: impl Fn(&UndoFile
 }
 
 /// Keeps `newest`, and the files before it that fit into `bytes_max`.
-fn limit_bytes(dir: &Path, newest: &ExportFile, bytes_max: u64) {
-    let mut bytes = newest.bytes();
-    for old in list(dir, UNDO_PREFIX).iter().filter(|old| old.path != newest.path()) {
+fn limit_bytes(dir: &Path, newest: &Path, bytes_max: u64) {
+    let mut bytes = newest.metadata().map_or(0, |meta| meta.len());
+    for old in list(dir, UNDO_PREFIX).iter().filter(|old| old.path != newest) {
         if bytes + old.bytes <= bytes_max {
             bytes += old.bytes;
         } else {
@@ -181,6 +196,19 @@ mod tests {
     use chinwag_api::Content;
 
     const DELETE: UndoTarget = UndoTarget::Delete { is_one_type: false };
+
+    fn save_within(
+        dir: &Path,
+        target: UndoTarget,
+        cells: &[Cell],
+        bytes_max: u64,
+        is_in_history: impl Fn(&UndoFile) -> bool,
+    ) -> Result<ExportFile, Failure> {
+        let file = append_within(dir, target, cells, bytes_max)?;
+        limit_count(dir, file.path(), is_in_history);
+        limit_bytes(dir, file.path(), bytes_max);
+        Ok(file)
+    }
 
     fn flags(count: usize) -> Vec<Cell> {
         (0..count).map(|n| Cell::new(n.to_string(), Content::Flag { on: true })).collect()

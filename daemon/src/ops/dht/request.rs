@@ -109,7 +109,7 @@ pub(super) async fn dial_offline_members(engine: &Engine) -> Result<(), Failure>
 async fn send(engine: &Engine, op: RecordOp, until: Moment) -> Result<chinwag_dht::Reply, Failure> {
     let is_write = is_write(&op);
     let request = requests::record(op, until);
-    if is_write { engine.call_write(request).await } else { Ok(engine.call(request).await?) }
+    if is_write { engine.call_write(request, None).await } else { Ok(engine.call(request).await?) }
 }
 
 /// Whether the record was not found, or a find has met a member that isn't connected.

@@ -38,6 +38,21 @@ pub(super) struct PageQuery {
     pub(super) limit_max: u32,
 }
 
+impl PageQuery {
+    /// A page of up to `limit_max` keys that match `pattern`.
+    pub(super) fn of_pattern(pattern: Pattern, cursor: Option<String>, limit_max: u32) -> Self {
+        PageQuery {
+            pattern,
+            contains: String::new(),
+            search: None,
+            conflicts: false,
+            cursor,
+            limit: None,
+            limit_max,
+        }
+    }
+}
+
 /// One key of a page.
 pub(super) struct Row<T> {
     pub(super) item: T,

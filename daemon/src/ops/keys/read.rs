@@ -275,15 +275,7 @@ pub(crate) async fn keys(state: &State, query: KeysQuery) -> Result<Keys, Failur
     let pattern = parse_pattern(pattern.as_deref())?;
     wait_until_visible(&engine, token.as_ref(), timeout_ms).await?;
 
-    let query = PageQuery {
-        pattern,
-        contains: String::new(),
-        search: None,
-        conflicts,
-        cursor,
-        limit,
-        limit_max: KEYS_PAGE_MAX,
-    };
+    let query = PageQuery { conflicts, limit, ..PageQuery::of_pattern(pattern, cursor, KEYS_PAGE_MAX) };
     let to_row = |view: &View<'_>, _: &Names, key: &Key| {
         let item = KeyRow { kind: kind_of(&view.kinds(key))?, key: key.to_string() };
         Some(Row { item, bytes: 0, values: 1 })

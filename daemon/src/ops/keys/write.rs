@@ -2,14 +2,16 @@
 
 mod awaited;
 mod batch;
+mod delete;
 mod failure;
 mod replaced;
 mod undo;
 
 pub(crate) use batch::Batch;
+pub(crate) use delete::delete;
 
 use super::reader::{self, Scope};
-use crate::engine::{Engine, State, requests};
+use crate::engine::{Engine, SaveUndo, State, requests};
 use crate::ops::members::summarize;
 use crate::roster::Names;
 use awaited::Awaited;
@@ -18,7 +20,7 @@ use chinwag_api::{Failure, Kind, ReachMember, WriteReply};
 use chinwag_base::limits::{BATCH_OPS_MAX, TTL_MS_MAX};
 use chinwag_base::{NodeId, ReservedPrefix};
 use chinwag_crdt::{LeaseDuration, Op};
-use chinwag_gossip::{Wait, Written};
+use chinwag_gossip::{Wait, WriteError, Written};
 use chinwag_node::Node;
 use chinwag_os::clock;
 use failure::write_failure;
@@ -80,13 +82,24 @@ pub(crate) async fn commit(
     wait: Wait,
     timeout: Option<Duration>,
 ) -> Result<Written, Failure> {
+    submit(state, ops, wait, timeout, None).await?.map_err(write_failure)
+}
+
+/// Passes a write to the node. The inner result is the node's reply.
+async fn submit(
+    state: &State,
+    ops: Vec<Op>,
+    wait: Wait,
+    timeout: Option<Duration>,
+    save_undo: Option<SaveUndo>,
+) -> Result<Result<Written, WriteError>, Failure> {
     let engine = state.overlay_engine().await?;
     check_limits(&ops)?;
     if let Wait::Count(members) = wait {
         check_enough_members(&engine, members).await?;
     }
     let wait_until = timeout.map(|timeout| clock::now() + timeout);
-    engine.call_write(requests::write(ops, wait, wait_until)).await?.map_err(write_failure)
+    engine.call_write(requests::write(ops, wait, wait_until, save_undo.is_some()), save_undo).await
 }
 
 /// Refuses a condition or a removal on a key that this member may lack: it would act on a fragment.

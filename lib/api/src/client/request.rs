@@ -3,6 +3,7 @@
 use super::{Client, REPLY_BYTES_MAX};
 use crate::failure::{Failure, Kind};
 use crate::schema::{Schema, from_json};
+use chinwag_base::limits::CELL_JSON_BYTES_MAX;
 use chinwag_os::socket::LocalStream;
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
 use hyper::body::{Body, Bytes, Incoming};
@@ -33,7 +34,7 @@ impl Client {
     where
         T: Schema + DeserializeOwned,
     {
-        parse(&self.get_body(path, JSON, chinwag_base::limits::CELL_JSON_BYTES_MAX, timeout).await?)
+        parse(&self.get_body(path, JSON, CELL_JSON_BYTES_MAX, timeout).await?)
     }
 
     pub(super) async fn post<T>(
@@ -59,6 +60,20 @@ impl Client {
         T: Schema + DeserializeOwned,
     {
         self.send_write(Method::POST, path, encode(body), JSON, timeout).await
+    }
+
+    /// Like `post_write`, for a reply that may name all keys.
+    pub(super) async fn post_bulk_write<T>(
+        &self,
+        path: &str,
+        body: &impl Serialize,
+        timeout: Duration,
+    ) -> Result<T, Failure>
+    where
+        T: Schema + DeserializeOwned,
+    {
+        let response = self.send(Method::POST, path, encode(body), JSON, JSON);
+        with_write_timeout(timeout, read_write_reply_within(response, CELL_JSON_BYTES_MAX)).await
     }
 
     /// Sends a request that stores something, with a body of this content type, and parses the reply.
@@ -167,9 +182,16 @@ fn encode(body: &impl Serialize) -> Bytes {
 pub(super) async fn read_write_reply<T: Schema + DeserializeOwned>(
     response: impl Future<Output = Result<Incoming, Failure>>,
 ) -> Result<T, Failure> {
+    read_write_reply_within(response, REPLY_BYTES_MAX).await
+}
+
+async fn read_write_reply_within<T: Schema + DeserializeOwned>(
+    response: impl Future<Output = Result<Incoming, Failure>>,
+    bytes_max: usize,
+) -> Result<T, Failure> {
     match response.await {
         Ok(body) => {
-            read_body(body, REPLY_BYTES_MAX).await.and_then(|body| parse(&body)).map_err(Failure::after_write)
+            read_body(body, bytes_max).await.and_then(|body| parse(&body)).map_err(Failure::after_write)
         }
         Err(failure) if failure.kind == Kind::Gone => Err(failure.after_write()),
         Err(failure) => Err(failure),

@@ -88,7 +88,13 @@ impl AbandonedUploads {
             let ops = vec![abort(key.clone())];
             gossip.handle(
                 now,
-                chinwag_gossip::Input::Write { request, ops, wait: Wait::Local, wait_until: None },
+                chinwag_gossip::Input::Write {
+                    request,
+                    ops,
+                    wait: Wait::Local,
+                    wait_until: None,
+                    has_undo: false,
+                },
             );
         }
     }

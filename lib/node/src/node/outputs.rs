@@ -93,8 +93,8 @@ impl Node {
         let output = match output {
             From::Send { .. } if self.has_sent_leave() => return,
             From::Send { to, lane, message } => return self.send(to, lane, &Frame::Gossip(message)),
-            From::Persist { batch, first, rows, replaced } => {
-                Output::Persist { batch, first, rows, replaced }
+            From::Persist { batch, first, rows, replaced, undo } => {
+                Output::Persist { batch, first, rows, replaced, undo }
             }
             From::Connect { peer } => {
                 return self.membership.handle(now, chinwag_membership::Input::ConnectionNeeded { peer });

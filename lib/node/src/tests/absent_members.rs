@@ -24,7 +24,7 @@ fn world_with_an_absent_member() -> (World, NodeId, NodeId) {
 
 fn write(wait: Wait, wait_until: Option<Moment>) -> Input {
     let ops = vec![set("note", "hello")];
-    Gossip::Write { request: RequestId(1), ops, wait, wait_until }.into()
+    Gossip::Write { request: RequestId(1), ops, wait, wait_until, has_undo: false }.into()
 }
 
 #[test]

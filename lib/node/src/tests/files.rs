@@ -24,7 +24,16 @@ impl World {
 
     /// Writes a batch and lets it spread. Returns its first dot; `None` if it is refused.
     fn write_batch(&mut self, id: NodeId, ops: Vec<Op>) -> Option<Dot> {
-        self.input(id, Gossip::Write { request: RequestId(1), ops, wait: Wait::Local, wait_until: None });
+        self.input(
+            id,
+            Gossip::Write {
+                request: RequestId(1),
+                ops,
+                wait: Wait::Local,
+                wait_until: None,
+                has_undo: false,
+            },
+        );
         self.run(Duration::from_millis(100));
         match self.replies.remove(&(id, RequestId(1))) {
             Some(Reply::Gossip(Written(written))) => written.ok().map(|written| written.token[0]),

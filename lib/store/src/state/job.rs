@@ -4,12 +4,13 @@
 //! `Persisted`.
 
 use super::acknowledged::Clocks;
+use super::backup::Backup;
 use super::examine::Snapshot;
 use super::invites::{JoinerProof, OpenInvite, RedeemOutcome};
 use chinwag_base::auth::invite::Secret;
 use chinwag_base::relay::Ticket;
 use chinwag_base::{DiskError, WallTime};
-use chinwag_crdt::{Checkpoint, Clock, Replaced, Row};
+use chinwag_crdt::{Checkpoint, Clock, Row};
 use chinwag_gossip::BatchId;
 use tokio::sync::oneshot;
 
@@ -19,7 +20,7 @@ pub(super) enum Job {
         batch: BatchId,
         first: u64,
         rows: Vec<Row>,
-        replaced: Vec<Replaced>,
+        backup: Backup,
     },
     Checkpoint {
         checkpoint: Box<Checkpoint>,
@@ -86,6 +87,8 @@ pub enum StorageEvent {
     Failed(BatchId, DiskError),
     /// The batch was not committed, because the values that it deletes could not be backed up.
     NotSaved(BatchId, DiskError),
+    /// The same for the undo of a client's delete.
+    UndoFailed(BatchId),
     /// The checkpoint is durable.
     Checkpointed,
     /// The checkpoint is certainly not on disk.

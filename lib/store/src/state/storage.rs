@@ -4,12 +4,12 @@ use super::acknowledged::Clocks;
 use super::invites::{JoinerProof, OpenInvite, RedeemOutcome};
 use super::job::{Compacted, Job, StorageEvent};
 use super::writer::Writer;
-use super::{CommitMetrics, StateFiles};
+use super::{Backup, CommitMetrics, StateFiles};
 use crate::disk;
 use chinwag_base::auth::invite::Secret;
 use chinwag_base::limits::DISK_PROBE_MS;
 use chinwag_base::{DiskError, NodeId, WallTime};
-use chinwag_crdt::{Checkpoint, Clock, Replaced, Row};
+use chinwag_crdt::{Checkpoint, Clock, Row};
 use chinwag_gossip::BatchId;
 use chinwag_os::Progress;
 use chinwag_os::task::in_current_span;
@@ -75,10 +75,10 @@ impl StateStorage {
         &self.metrics
     }
 
-    /// Saves the `replaced` values, then appends `rows` to the log from position `first`.
+    /// Saves `backup`, then appends `rows` to the log from position `first`.
     /// The result is a [`StorageEvent`].
-    pub(crate) fn commit(&self, batch: BatchId, first: u64, rows: Vec<Row>, replaced: Vec<Replaced>) {
-        self.send(Job::Commit { batch, first, rows, replaced });
+    pub(crate) fn commit(&self, batch: BatchId, first: u64, rows: Vec<Row>, backup: impl Into<Backup>) {
+        self.send(Job::Commit { batch, first, rows, backup: backup.into() });
     }
 
     /// Writes a checkpoint, and deletes the log rows that it covers, up to log position `cut`.

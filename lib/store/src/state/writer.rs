@@ -7,14 +7,12 @@ use super::invites::{self, JoinerProof, RedeemOutcome};
 use super::job::{Job, StorageEvent};
 use super::journal::Journal;
 use super::{
-    CACHE_BYTES, CommitMetrics, Compacted, Snapshot, StateFiles, acknowledged, confirmed, journal, replaced,
-    tables,
+    CACHE_BYTES, CommitMetrics, Compacted, Snapshot, StateFiles, acknowledged, confirmed, journal, tables,
 };
 use crate::database::{DatabaseHandle, META, catch_damage, reopen_database, verify};
 use crate::disk;
 use crate::format::FORMAT;
 use crate::layout::is_missing_or_empty;
-use chinwag_api::export::ExportFile;
 use chinwag_base::limits::{COMMIT_ENTRIES_MAX, COMMIT_STUCK_MS, COMPACTION_STUCK_MS};
 use chinwag_base::{DiskError, DiskErrorKind, NodeId};
 use chinwag_crdt::{Checkpoint, Row};
@@ -82,13 +80,12 @@ impl Writer {
                 jobs.push(job);
             }
             let is_closing = jobs.iter().any(|job| matches!(job, Job::Close));
-            let mut saved = Vec::new();
-            let jobs: Vec<Job> = jobs.into_iter().filter_map(|job| self.prepare(job, &mut saved)).collect();
+            let jobs: Vec<Job> = jobs.into_iter().filter_map(|job| self.prepare(job)).collect();
             if jobs.is_empty() {
                 continue;
             }
             self.progress.begin(COMMIT_STUCK_MS);
-            self.write(jobs, saved, queue)?;
+            self.write(jobs, queue)?;
             self.progress.end();
             if is_closing {
                 return Ok(());
@@ -97,7 +94,7 @@ impl Writer {
     }
 
     /// Handles the part of a job that precedes the commit. Returns the job if it needs a commit.
-    fn prepare(&self, job: Job, all_saved: &mut Vec<ExportFile>) -> Option<Job> {
+    fn prepare(&self, mut job: Job) -> Option<Job> {
         match job {
             // An unauthenticated peer must not be able to cause an fsync.
             Job::Redeem { proof, reply, .. }
@@ -105,18 +102,13 @@ impl Writer {
             {
                 let _ = reply.send(Ok(RedeemOutcome::Unknown));
             }
-            // Values that a state transfer replaces are saved first.
-            Job::Commit { batch, ref replaced, .. } if !replaced.is_empty() => {
+            Job::Commit { batch, ref mut backup, .. } => {
                 self.progress.begin(COMMIT_STUCK_MS);
-                let saved = replaced::save(self.dir(), replaced, clock::wall());
-                self.progress.end();
-                match saved {
-                    Ok(saved) => {
-                        all_saved.push(saved);
-                        return Some(job);
-                    }
-                    Err(why) => self.report(StorageEvent::NotSaved(batch, why)),
+                match backup.save(dir_of(&self.store.path), batch) {
+                    Ok(()) => return Some(job),
+                    Err(failed) => self.report(*failed),
                 }
+                self.progress.end();
             }
             Job::Confirmed(clock) => {
                 self.progress.begin(COMMIT_STUCK_MS);
@@ -132,10 +124,6 @@ impl Writer {
         None
     }
 
-    fn dir(&self) -> &Path {
-        self.store.path.parent().expect("a directory, because the path is that of a file")
-    }
-
     fn read_tickets(&self) -> Result<Vec<chinwag_base::relay::Ticket>, redb::Error> {
         invites::tickets(&self.store.db()?.begin_read()?, clock::wall())
     }
@@ -145,20 +133,14 @@ impl Writer {
     }
 
     /// Runs all `jobs` and reports their results. An error means that the content of the disk is unknown.
-    fn write(
-        &mut self,
-        jobs: Vec<Job>,
-        saved: Vec<ExportFile>,
-        queue: &Receiver<Job>,
-    ) -> Result<(), DiskError> {
+    fn write(&mut self, jobs: Vec<Job>, queue: &Receiver<Job>) -> Result<(), DiskError> {
         let (maintenance, mut jobs): (Vec<Job>, Vec<Job>) =
             jobs.into_iter().partition(|job| matches!(job, Job::Compact { .. } | Job::Snapshot));
 
         let started = Instant::now();
         let result = if jobs.is_empty() { Ok(()) } else { self.commit(&mut jobs)? };
-        match result {
-            Ok(()) => self.metrics.commit(started.elapsed(), jobs.iter().map(Job::writes).sum()),
-            Err(_) => saved.into_iter().rev().for_each(ExportFile::roll_back),
+        if result.is_ok() {
+            self.metrics.commit(started.elapsed(), jobs.iter().map(Job::writes).sum());
         }
 
         let mut checkpoints = Vec::new();
@@ -189,9 +171,16 @@ impl Writer {
     /// Passes the `result` of the commit that included `job` to the sender of that job.
     fn report_result(&self, job: Job, result: Result<(), DiskError>) {
         match job {
-            Job::Commit { batch, .. } => match result {
-                Ok(()) => self.report(StorageEvent::Persisted(batch)),
-                Err(why) => self.report(StorageEvent::Failed(batch, why)),
+            Job::Commit { batch, backup, .. } => match result {
+                Ok(()) => {
+                    // The client may continue its undo file as soon as it has the reply, and needs its lock.
+                    drop(backup);
+                    self.report(StorageEvent::Persisted(batch));
+                }
+                Err(why) => {
+                    backup.roll_back();
+                    self.report(StorageEvent::Failed(batch, why));
+                }
             },
             Job::Checkpoint { .. } => {
                 if let Err(why) = result {
@@ -301,26 +290,29 @@ impl Writer {
                 && deferred.len() < COMMIT_ENTRIES_MAX
                 && !writing.is_finished()
             {
-                let job = match queue.recv_timeout(POLL_INTERVAL) {
+                let mut job = match queue.recv_timeout(POLL_INTERVAL) {
                     Ok(job) => job,
                     Err(RecvTimeoutError::Timeout) => continue,
                     Err(RecvTimeoutError::Disconnected) => Job::Close,
                 };
+                let writes = job.writes();
+                let Job::Commit { batch, first, ref rows, ref mut backup } = job else {
+                    deferred.push(job);
+                    continue;
+                };
                 let started = Instant::now();
-                let is_commit = matches!(job, Job::Commit { .. });
-                if is_commit {
-                    progress.begin(COMMIT_STUCK_MS);
+                progress.begin(COMMIT_STUCK_MS);
+                if let Err(failed) = backup.save(dir_of(path), batch) {
+                    let _ = events.send(*failed);
+                } else if append(journal, *me, batch, first, rows, events)? {
+                    metrics.commit(started.elapsed(), writes);
+                    drop(job);
+                    let _ = events.send(StorageEvent::Persisted(batch));
+                } else {
+                    deferred.push(job);
+                    continue;
                 }
-                match &job {
-                    Job::Commit { batch, first, rows, replaced }
-                        if replaced.is_empty() && append(journal, *me, *batch, *first, rows, events)? =>
-                    {
-                        metrics.commit(started.elapsed(), job.writes());
-                        let _ = events.send(StorageEvent::Persisted(*batch));
-                        progress.begin(COMPACTION_STUCK_MS);
-                    }
-                    _ => deferred.push(job),
-                }
+                progress.begin(COMPACTION_STUCK_MS);
             }
 
             writing.join().expect("no panic, because the thread catches it")
@@ -459,6 +451,10 @@ impl Writer {
     fn file_len(&self) -> u64 {
         std::fs::metadata(&self.store.path).map_or(0, |meta| meta.len())
     }
+}
+
+fn dir_of(database: &Path) -> &Path {
+    database.parent().expect("a directory, because the path is that of a file")
 }
 
 /// Appends a batch to the journal, and reports it as written before the fsync if it has a write of `me`.

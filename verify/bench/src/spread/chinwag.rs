@@ -158,7 +158,7 @@ pub fn measure(options: &Options) -> Result<Figures> {
         world.applied = HashMap::new();
         let begun = world.hosts.now();
         let request = RequestId(number as u64);
-        let write = Input::Write { request, ops, wait: Wait::Local, wait_until: None };
+        let write = Input::Write { request, ops, wait: Wait::Local, wait_until: None, has_undo: false };
         world.handle(rng.random_range(0..options.nodes), write);
         let complete = |world: &World| world.applied.values().find(|at| at.len() == options.nodes).cloned();
         world.try_run_until(DELIVERY_TIMEOUT, |world| complete(world).is_some());

@@ -204,7 +204,9 @@ impl Interceptor for EndsUploadsAtStart {
         if input == Input::Tick && self.restarted.take_if(|restarted| *restarted == host).is_some() {
             let request = RequestId(0);
             let ops = self.versions.deletions().collect();
-            return Some(Gossip::Write { request, ops, wait: Wait::Local, wait_until: None }.into());
+            return Some(
+                Gossip::Write { request, ops, wait: Wait::Local, wait_until: None, has_undo: false }.into(),
+            );
         }
         Some(input)
     }

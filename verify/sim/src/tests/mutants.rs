@@ -131,8 +131,8 @@ struct SkipsLogFsync;
 impl Interceptor for SkipsLogFsync {
     fn output(&mut self, _: Host, output: Output) -> Vec<Output> {
         vec![match output {
-            Output::Persist { batch, first, replaced, .. } => {
-                Output::Persist { batch, first, rows: Vec::new(), replaced }
+            Output::Persist { batch, first, replaced, undo, .. } => {
+                Output::Persist { batch, first, rows: Vec::new(), replaced, undo }
             }
             Output::Checkpoint { checkpoint, .. } => {
                 let nothing = Checkpoint { position: checkpoint.position, ..Checkpoint::default() };

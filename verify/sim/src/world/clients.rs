@@ -118,7 +118,12 @@ impl World {
         };
         let wait_until =
             (wait != Wait::Local && has_timeout(request)).then(|| self.moment_of(host) + WAIT_TIMEOUT);
-        self.feed(host, chinwag_gossip::Input::Write { request: RequestId(number), ops, wait, wait_until });
+        let has_undo = number.is_multiple_of(2)
+            && ops.iter().any(|op| matches!(op.bare(), chinwag_crdt::Op::Delete { .. }));
+        self.feed(
+            host,
+            chinwag_gossip::Input::Write { request: RequestId(number), ops, wait, wait_until, has_undo },
+        );
     }
 
     /// Handles a node's answer to a request.

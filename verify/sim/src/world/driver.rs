@@ -107,7 +107,7 @@ impl World {
             Output::DialRelay { relay, .. } => self.dial_relay(host, relay),
             Output::StoreRelays(relays) => self.machines[host.index()].relays = relays,
             Output::Close { peer } => self.close(host, peer),
-            Output::Persist { batch, first, rows, replaced } => {
+            Output::Persist { batch, first, rows, replaced, .. } => {
                 self.track_replaced(host, &replaced);
                 self.on_commit_begun(host, &rows, node);
                 let duration = self.draw_fsync_duration(host);

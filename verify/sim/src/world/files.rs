@@ -299,6 +299,15 @@ impl World {
 
     fn write_locally(&mut self, host: Host, number: u64, ops: Vec<Op>) {
         let request = RequestId(number);
-        self.feed(host, chinwag_gossip::Input::Write { request, ops, wait: Wait::Local, wait_until: None });
+        self.feed(
+            host,
+            chinwag_gossip::Input::Write {
+                request,
+                ops,
+                wait: Wait::Local,
+                wait_until: None,
+                has_undo: false,
+            },
+        );
     }
 }

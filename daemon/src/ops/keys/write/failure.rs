@@ -73,7 +73,7 @@ fn failure_kind(error: &WriteError) -> Kind {
         }
         WriteError::TooManyOps { .. } => Kind::TooLarge,
         WriteError::NoRole => Kind::NotMember,
-        WriteError::Storage(_) => Kind::Storage,
+        WriteError::Storage(_) | WriteError::UndoFailed => Kind::Storage,
     }
 }
 
