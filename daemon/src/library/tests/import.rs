@@ -343,6 +343,26 @@ async fn a_huge_string_is_refused_before_it_is_parsed() {
 }
 
 #[tokio::test]
+async fn a_document_is_read_only_up_to_its_limit() {
+    const PIECE_BYTES: usize = 1 << 20;
+    let dir = tempfile::tempdir().unwrap();
+    let ada = start(&dir, "ada", None).await;
+    let mut read = 0;
+    let endless = futures::stream::repeat_with(|| {
+        read += PIECE_BYTES;
+        Ok(vec![b' '; PIECE_BYTES].into())
+    });
+    let format = Some(chinwag_api::ImportFormat::Json);
+    let query = ImportQuery { format, prefix: Some("cfg/".into()), ..ImportQuery::default() };
+    let refusal = crate::ops::data::import::import(ada.state(), query, endless).await.unwrap_err();
+    assert_eq!(
+        (refusal.kind, read),
+        (ErrorKind::TooLarge, chinwag_base::limits::IMPORT_LINE_BYTES_MAX + PIECE_BYTES)
+    );
+    ada.stop().await;
+}
+
+#[tokio::test]
 async fn a_line_with_too_many_values_is_imported_by_force() {
     let dir = tempfile::tempdir().unwrap();
     let ada = start(&dir, "ada", None).await;

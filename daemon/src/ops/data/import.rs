@@ -127,7 +127,10 @@ async fn open(
     done: &mut Imported,
 ) -> Result<File, Failure> {
     let dir = state.data_dir().path();
-    let Some(name) = &query.snapshot else { return source::receive(dir, body).await };
+    let Some(name) = &query.snapshot else {
+        let limits = if query.force { LineLimits::LIFTED } else { LineLimits::DEFAULT };
+        return source::receive(dir, body, query.format.map(|_| limits)).await;
+    };
     if pin!(body).try_next().await?.is_some() {
         return Err(Failure::new(Kind::BadRequest, "an import has a body or a snapshot, not both"));
     }

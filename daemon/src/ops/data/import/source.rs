@@ -65,6 +65,11 @@ impl LineLimits {
     pub(super) const LIFTED: Self =
         LineLimits { bytes_max: CELL_JSON_BYTES_MAX, values_max: usize::MAX, string_bytes_max: usize::MAX };
 
+    fn check_document(self, bytes: u64) -> Result<(), Failure> {
+        let bytes_max = self.bytes_max as u64;
+        if bytes > bytes_max { Err(document::too_large_failure(&human::size(bytes_max))) } else { Ok(()) }
+    }
+
     fn check_strings(self, text: &[u8]) -> Result<(), Failure> {
         if text.len() <= self.string_bytes_max || json::longest_string_bytes(text) <= self.string_bytes_max {
             return Ok(());
@@ -77,10 +82,11 @@ impl LineLimits {
 }
 
 /// Copies `body` to a file in `dir`. The file has no name, so it disappears when it is closed,
-/// also in a crash.
+/// also in a crash. A document has `document_limits`, so the copy of a wrong file ends early.
 pub(super) async fn receive(
     dir: &Path,
     body: impl Stream<Item = Result<Bytes, Failure>>,
+    document_limits: Option<LineLimits>,
 ) -> Result<File, Failure> {
     let failed = |error: io::Error| {
         Failure::new(Kind::Storage, format!("cannot keep a copy of the input in {}", dir.display()))
@@ -97,6 +103,7 @@ pub(super) async fn receive(
     let mut bytes = 0;
     while let Some(piece) = body.try_next().await? {
         bytes += piece.len() as u64;
+        document_limits.map_or(Ok(()), |limits| limits.check_document(bytes))?;
         if bytes > IMPORT_BYTES_MAX {
             let message = format!("an import has at most {}", human::size(IMPORT_BYTES_MAX));
             return Err(Failure::new(Kind::TooLarge, message).because("nothing was written"));
@@ -213,9 +220,7 @@ pub(super) fn read_document(
 ) -> Result<Outline, Failure> {
     let failed = |error| read_failure(INPUT, &error);
     let mut input = open(file, limits.bytes_max)?.into_input();
-    if file.metadata().map_err(failed)?.len() > limits.bytes_max as u64 {
-        return Err(document::too_large_failure(&human::size(limits.bytes_max as u64)));
-    }
+    limits.check_document(file.metadata().map_err(failed)?.len())?;
     let mut text = Vec::new();
     input.read_to_end(&mut text).map_err(failed)?;
     document.read(&text, limits.values_max, take)
