@@ -14,6 +14,8 @@ use std::thread;
 
 /// The number of rows that a loader thread takes from the table at a time.
 const BATCH_ROWS: usize = 4_096;
+/// The size at which a batch has enough rows. Each thread holds a copy of one beside the decoded cells.
+const BATCH_BYTES: usize = 1024 * 1024;
 /// Maximum number of loader threads. More would only contend for the table.
 const THREADS_MAX: usize = 4;
 
@@ -78,7 +80,7 @@ impl Source<'_> {
             let (at, row) = piece?;
             self.unread = self.unread.wrapping_sub(1);
             let (raw_key, index) = at.value();
-            if batch.pieces.len() >= BATCH_ROWS && index == 0 {
+            if index == 0 && (batch.pieces.len() >= BATCH_ROWS || batch.rows.len() >= BATCH_BYTES) {
                 self.lookahead = Some((raw_key.to_owned(), index, row.value().to_vec()));
                 return Ok(());
             }
