@@ -44,7 +44,7 @@ pub(crate) struct View {
     pub(crate) keys: Option<u64>,
     /// The number of writes that no other member has, from the daemon's status.
     pub(crate) only_here: u64,
-    /// The files that aren't known to be on another member, from the daemon's status.
+    /// The files that aren't known to have a second copy, from the daemon's status.
     pub(crate) unreplicated_files: Option<UnreplicatedFiles>,
     /// The first sentence about mail in the daemon's status.
     pub(crate) mail: Option<String>,
@@ -189,13 +189,13 @@ fn summarize_live_view(view: &View) -> Summary {
     }
 }
 
-/// `2 files are not known to be on another member: notes and photos`.
+/// `2 files are not known to have a second copy: notes and photos`.
 pub(crate) fn format_unreplicated_files(files: &UnreplicatedFiles) -> String {
     let mut names = files.names.clone();
     let unnamed = files.count.saturating_sub(names.len() as u64);
     names.extend((unnamed > 0).then(|| format!("{} more", thousands(unnamed))));
     let are = by_number(files.count, "is", "are");
-    format!("{} {are} not known to be on another member: {}", count(files.count, "file"), list(&names))
+    format!("{} {are} not known to have a second copy: {}", count(files.count, "file"), list(&names))
 }
 
 /// `cleo is receiving photos: 12.0 MiB of 196.0 MiB`, for the first of these members.

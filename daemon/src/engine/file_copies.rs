@@ -59,10 +59,6 @@ impl Storers {
         self.owners
     }
 
-    pub(crate) fn has_alive_member(&self) -> bool {
-        !self.alive.is_empty()
-    }
-
     /// The other members that don't answer a census.
     pub(crate) fn absent(&self) -> impl Iterator<Item = NodeId> {
         self.others.difference(&self.alive).copied()
@@ -254,12 +250,26 @@ impl FileCopies {
     }
 
     /// Whether some chunk of the file isn't known to be on another member.
-    pub(crate) fn is_unreplicated(&self, file: &FileVersion, members: &Storers) -> bool {
+    pub(crate) fn is_only_here(&self, file: &FileVersion, members: &Storers) -> bool {
         match self.holders.0.get(&file.hash) {
             _ if members.others.is_empty() => false,
             Some(holders) => holders.others(members).is_empty(),
             None => !members.is_storing(&file.by),
         }
+    }
+
+    /// Whether the file of another member, which all should store, isn't known to be on two of them.
+    fn is_only_there(&self, file: &FileVersion, members: &Storers) -> bool {
+        if !members.is_small || !members.others.contains(&file.by) {
+            return false;
+        }
+        let holders = self.holders_of(file, members);
+        holders.whole.iter().filter(|id| **id == members.me || members.is_storing(id)).count() < 2
+    }
+
+    /// Whether the file isn't known to have a second copy. While its author is online, that copy is on its way.
+    fn is_unreplicated(&self, file: &FileVersion, members: &Storers) -> bool {
+        self.is_only_here(file, members) || members.is_absent(&file.by) && self.is_only_there(file, members)
     }
 
     pub(crate) fn unreplicated(&self, members: &Storers, now: WallTime) -> Vec<&FileVersion> {
@@ -273,11 +283,13 @@ impl FileCopies {
         others.into_iter().filter(|member| members.is_absent(member)).collect()
     }
 
-    /// The files that need a census: the unreplicated ones, and those of this node that some owner may lack.
+    /// The files about which a census may bring news: those without a known second copy, and those of this node
+    /// that some owner may lack.
     pub(crate) fn unfinished(&self, members: &Storers) -> Vec<FileVersion> {
         let is_logged = |file: &FileVersion| self.holders.0.get(&file.hash).is_some_and(|it| it.is_logged);
         let is_unfinished = |file: &&FileVersion| {
-            file.by == members.me && !is_logged(file) || self.is_unreplicated(file, members)
+            let needs_others = file.by == members.me && !is_logged(file) || self.is_only_here(file, members);
+            needs_others && !members.alive.is_empty() || self.is_only_there(file, members)
         };
         self.named.iter().filter(is_unfinished).cloned().collect()
     }
@@ -380,7 +392,7 @@ mod tests {
 
         copies.on_census(&file, &with_cleo, &spread(&[&[ADA, CLEO], &[ADA, CLEO]]));
         assert_eq!([0, 1].map(|_| copies.take_finished(&alone).len()), [1, 0]);
-        assert_eq!(copies.unfinished(&alone), []);
+        assert_eq!(copies.unfinished(&with_cleo), []);
     }
 
     #[test]
@@ -405,6 +417,18 @@ mod tests {
         let alone = Storers { is_small: false, ..members(&[BOB, CLEO], &[]) };
         copies.on_census(&file, &alone, &spread(&[&[ADA], &[]]));
         assert!(!copies.is_unreplicated(&file, &alone));
+    }
+
+    #[test]
+    fn the_file_of_a_sleeping_author_has_no_second_copy_until_this_member_has_all_chunks() {
+        let (mut copies, file) = with_file_of(BOB);
+        let alone = members(&[BOB], &[]);
+        assert!(!copies.is_unreplicated(&file, &members(&[BOB], &[BOB])));
+        copies.on_census(&file, &alone, &spread(&[&[ADA], &[]]));
+        assert!(copies.is_unreplicated(&file, &alone) && !copies.is_only_here(&file, &alone));
+        assert_eq!(copies.unfinished(&alone).len(), 1);
+        copies.on_census(&file, &alone, &spread(&[&[ADA], &[ADA]]));
+        assert!(!copies.is_unreplicated(&file, &alone) && copies.unfinished(&alone).is_empty());
     }
 
     #[test]

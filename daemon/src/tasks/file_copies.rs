@@ -26,6 +26,8 @@ struct Situation {
     files: Digest,
     members: Storers,
     is_transferring: bool,
+    /// The size of the chunks on this disk, which the mail can bring too.
+    stored_bytes: usize,
     /// The number of files that absent members lack by their notes.
     notes: BTreeMap<NodeId, usize>,
 }
@@ -41,6 +43,7 @@ impl Situation {
             files: replica.files_digest(),
             notes: notes.collect(),
             members,
+            stored_bytes: node.dht().store().usage().blob_bytes,
             is_transferring: node.dht().pending_handoffs() > 0 || node.dht().receptions(now).next().is_some(),
         })
     }
@@ -96,7 +99,7 @@ async fn update(state: &State, engine: &Engine) -> Result<u64, Failure> {
     }
     let unfinished = copies.unfinished(&members);
     drop(copies);
-    if members.has_alive_member() && !unfinished.is_empty() {
+    if !unfinished.is_empty() {
         recount(state, engine, &unfinished).await;
     }
 

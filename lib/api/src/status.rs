@@ -87,7 +87,7 @@ pub struct Status {
     /// Writes that no other member has acknowledged. Zero if there is no other member.
     #[serde(default)]
     pub only_here: u64,
-    /// The files of which some chunk isn't known to be on another member. Absent if there is no other member.
+    /// The files that aren't known to have a second copy. Absent if there is no other member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unreplicated_files: Option<UnreplicatedFiles>,
     /// Writes that a connected member has and this daemon lacks. That doesn't affect `healthy`.
@@ -160,7 +160,7 @@ pub struct OfflineMember {
     pub behind: Option<u64>,
 }
 
-/// The files of which some chunk isn't known to be on another member.
+/// The files that aren't known to have a second copy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnreplicatedFiles {
     /// Their number, which is at least 1.

@@ -1,4 +1,4 @@
-//! A laptop says which files aren't known to be on another member.
+//! A laptop says which files aren't known to have a second copy.
 
 use chinwag_api::MemberState;
 use chinwag_harness::transcript::assert_transcript;
@@ -24,7 +24,7 @@ async fn a_file_is_only_here_until_another_member_has_had_it_also_after_a_restar
     ada.restart().await;
     ada.wait_for_state("bob", MemberState::Stopped).await;
 
-    let unreplicated = "1 file is not known to be on another member: release.tar";
+    let unreplicated = "1 file is not known to have a second copy: release.tar";
     for command in ["status", "explain bob", "top --once"] {
         let out = env.run(&format!("-n ada {command}")).await.out;
         let words = Vec::from_iter(out.split_whitespace()).join(" ");
@@ -50,6 +50,24 @@ async fn a_file_is_only_here_until_another_member_has_had_it_also_after_a_restar
 }
 
 #[tokio::test]
+async fn a_member_names_the_file_whose_author_has_gone_before_its_chunks_have_arrived() {
+    let env = TestEnv::new();
+    let [mut ada, _bob] = env.overlay(["ada", "bob"]).await;
+    for name in ["early", "late"] {
+        std::fs::write(env.path().join(name), name).unwrap();
+    }
+    env.run_all("ada", &["file put early --wait all"]).await;
+    env.run_all("bob", &["config set metered on"]).await;
+    env.wait_for_output("-n ada status", "bob").await;
+    env.run_all("ada", &["file put late", "wait --keys"]).await;
+    ada.shut_down().await;
+
+    env.wait_for_output("-n bob status", "1 file is not known to have a second copy: late").await;
+    let status = env.run("-n bob status").await.out;
+    assert!(!status.contains("has reached"), "{status}");
+}
+
+#[tokio::test]
 async fn an_overlay_of_one_counts_no_file_and_five_of_many_are_named() {
     let env = TestEnv::new();
     let [ada, mut bob] = env.overlay(["ada", "bob"]).await;
@@ -60,7 +78,7 @@ async fn an_overlay_of_one_counts_no_file_and_five_of_many_are_named() {
     }
     let status = env.run("-n ada status").await.out;
     assert!(
-        status.contains("7 files are not known to be on another member: g, f, e, d, c and 2 more"),
+        status.contains("7 files are not known to have a second copy: g, f, e, d, c and 2 more"),
         "{status}"
     );
     env.run("-n ada evict bob --yes").await.exits(0);

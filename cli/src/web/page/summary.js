@@ -86,10 +86,10 @@ function withAttention(summary, { name, conflicts, no_room = {}, problems = [] }
   return summary;
 }
 
-/** The files that aren't known to be on another member. */
+/** The files that aren't known to have a second copy. */
 function unreplicated({ count: all, names }) {
   const more = all > names.length ? [`${thousands(all - names.length)} more`] : [];
-  return `${count(all, "file")} ${all === 1 ? "is" : "are"} not known to be on another member: ${list([...names, ...more])}.`;
+  return `${count(all, "file")} ${all === 1 ? "is" : "are"} not known to have a second copy: ${list([...names, ...more])}.`;
 }
 
 /** The progress of the first member that is receiving a file. */

@@ -60,7 +60,7 @@ pub(super) async fn count(
             file.held_by = named(&mut tally.spread.holders().iter()).into_iter().collect();
             file.held_offline_by =
                 named(&mut known.absent_holders(version, &members).iter()).into_iter().collect();
-            file.only_here = file.copies == Some(1) && known.is_unreplicated(version, &members);
+            file.only_here = file.copies == Some(1) && known.is_only_here(version, &members);
         }
     }
     named(&mut count.lacking.iter())

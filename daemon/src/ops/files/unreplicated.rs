@@ -1,4 +1,4 @@
-//! Finds the files of which some chunk isn't known to be on another member.
+//! Finds the files that aren't known to have a second copy.
 
 use super::named_files;
 use crate::engine::Engine;
