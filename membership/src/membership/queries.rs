@@ -316,7 +316,8 @@ impl Membership {
         let mut members = Vec::new();
         for record in self.records() {
             let id = record.id();
-            let is_confirmed = record.statement().tags.get(tag::EVICTIONS) == expected.as_ref();
+            let is_confirmed = record.statement().tags.get(tag::EVICTIONS) == expected.as_ref()
+                || self.access_list().evicted().all(|eviction| eviction.signer() == id);
             if !is_confirmed && id != self.me() && !self.is_connected(&id) {
                 members.push(id);
             }
