@@ -185,10 +185,13 @@ impl Folded {
     }
 
     /// Whether a member has reported both, and their order matters: they are about the same subject or topic,
-    /// or `later` has a digest that follows this write or digest.
+    /// `later` has a digest that follows this write or digest, or `later` is the member's stop.
     fn must_precede(&self, later: &Folded) -> bool {
         if self.reporters.is_disjoint(&later.reporters) {
             return false;
+        }
+        if later.claim.is(EventKind::DaemonStopped) {
+            return true;
         }
         if later.is_about_state {
             return self.is_about_state || self.is_write();

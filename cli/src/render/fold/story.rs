@@ -90,6 +90,10 @@ impl Stories {
         let mut untold: Vec<Folded> = Vec::new();
         for later in Vec::from_iter(self.0.drain(..len)) {
             if waking.add(&later) {
+                // The story precedes these lines, so they would seem to know of this write.
+                if later.is_write() {
+                    untold.retain(|line| !line.is_agreement() || line.reporters != later.reporters);
+                }
                 continue;
             }
             match untold.last_mut() {
@@ -156,6 +160,8 @@ struct Waking<'a> {
     at_unix_ms: u64,
     reached: BTreeSet<String>,
     unreached: BTreeSet<String>,
+    /// The members for which it has left writes in the mail.
+    mailed: BTreeSet<String>,
     writes: Vec<NodeEvent>,
     /// Whether the member has logged a write that the story doesn't tell. Later ones must not precede it.
     has_untold_write: bool,
@@ -169,6 +175,7 @@ impl<'a> Waking<'a> {
             at_unix_ms: line.at_unix_ms(),
             reached: BTreeSet::new(),
             unreached: BTreeSet::new(),
+            mailed: BTreeSet::new(),
             writes: Vec::new(),
             has_untold_write: false,
         }
@@ -225,6 +232,9 @@ impl<'a> Waking<'a> {
                 self.reach_reporters_of(line);
                 return false;
             }
+            Some(EventKind::MailLeft) if is_own && !self.has_untold_write && line.names_no_file() => {
+                self.mailed.extend(line.subjects.iter().cloned());
+            }
             _ if is_own && !self.has_untold_write && line.is_plain_receipt() => {
                 self.writes.extend(line.reports.iter().map(|(_, event)| event.clone()));
             }
@@ -240,6 +250,7 @@ impl<'a> Waking<'a> {
         let mut fields = fetched(&self.writes);
         fields.insert(story::REACHED.to_owned(), json!(self.reached));
         fields.insert(story::UNREACHED.to_owned(), json!(self.unreached));
+        fields.insert(story::MAILED.to_owned(), json!(self.mailed));
         fields
     }
 }
@@ -277,6 +288,14 @@ impl Folded {
                 && event.get(FieldRole::Op).is_some_and(|op| additions.contains(op))
                 && !event.fields.values().any(|value| *value == Value::Bool(true))
         })
+    }
+
+    fn is_agreement(&self) -> bool {
+        self.claim.is(EventKind::ConvergedOnline) || self.claim.is(EventKind::ConvergedKnown)
+    }
+
+    fn names_no_file(&self) -> bool {
+        self.claim.get(FieldRole::Keys).is_none()
     }
 
     /// The keys that a `converged.known` names.

@@ -69,6 +69,15 @@ fn an_agreement_follows_the_return_that_has_caused_it() {
 }
 
 #[test]
+fn a_member_stops_after_all_that_it_has_logged() {
+    let stopped = |member, at| (member, event(at, "daemon.stopped", json!({})));
+    let write = (0, event(500, "write.local", json!({"key": "k", "op": "set"})));
+    let lines = fold(&[stopped(1, 0), write, stopped(0, 900)]);
+    let kinds = Vec::from_iter(lines.iter().map(|line| line.summary().event));
+    assert_eq!(kinds, ["daemon.stopped", "write.local", "daemon.stopped"]);
+}
+
+#[test]
 fn an_agreement_follows_the_catch_up_of_its_last_member() {
     let converged = |member, at| (member, event(at, "converged", json!({"members": 2, "digest": "d"})));
     for name in ["member.joined", "transfer.done"] {
@@ -392,5 +401,19 @@ fn a_waking_has_one_agreement_and_one_line_for_the_writes_that_it_brings() {
             "cleo sets next",
             "cleo finds that 2 members agree (digest d)"
         ]
+    );
+}
+
+#[test]
+fn a_waking_tells_its_mail_and_drops_an_agreement_that_its_writes_have_outdated() {
+    let reports = [
+        (2, event(0, "self.slept", json!({"lasted_ms": 54_000}))),
+        (2, event(900, "converged.known", json!({"members": 5, "writes": 1, "keys": ["old"]}))),
+        (2, event(950, "write.received", json!({"key": "new", "op": "set", "from": "ada", "by": "mail"}))),
+        (2, event(990, "mail.left", json!({"to": "bob", "count": 1, "carrier": "relay"}))),
+    ];
+    assert_eq!(
+        stories(&reports),
+        ["cleo wakes after sleeping for 54 s, gets ada's write to new by mail, and leaves mail for bob"]
     );
 }

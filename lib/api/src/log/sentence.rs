@@ -133,7 +133,7 @@ fn member_down(fact: &Fact) -> String {
     let silence = fact.duration("silent_ms").map(|silent| format!(" after {silent} of silence"));
     let silence = silence.unwrap_or_default();
     let verdict = match (is_unverified, fact.says("time", "earlier")) {
-        (true, true) => format!("{} {members}, last seen earlier", fact.reporters_do("can't reach")),
+        (true, true) => format!("{} {members} any more", fact.reporters_do("can't reach")),
         (true, false) => format!("{} {members}{silence}", fact.reporters_do("can't reach")),
         (false, true) => format!("{} that {members} went down earlier", fact.reporters_do("find")),
         (false, false) => format!("{} {members} down{silence}", fact.reporters_do("declare")),
@@ -222,6 +222,9 @@ fn waking(fact: &Fact, beginning: String) -> String {
         (None, unreached) => unreached.map(|unreached| format!("can't reach {unreached}")),
     });
     parts.extend(fetched(fact).map(|writes| format!("{} {writes}", reporters.verb("get"))));
+    parts.extend(
+        fact.names(story::MAILED).map(|names| format!("{} mail for {names}", reporters.verb("leave"))),
+    );
     // The parts have lists of their own, so a comma precedes the last one.
     match &parts[..] {
         [first @ .., last] if !first.is_empty() => format!("{}, and {last}", first.join(", ")),

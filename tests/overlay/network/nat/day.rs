@@ -172,7 +172,7 @@ async fn record_day(relay_flags: &str) -> Option<Day> {
     Some(Day { laptops, written, log, json })
 }
 
-fn check(Day { laptops, written, log, json }: Day) {
+fn check(Day { laptops, written, log, json }: Day, lines_per_write: usize) {
     let lines = Vec::from_iter(json.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()));
     let events = Vec::from_iter(lines.into_iter().filter(|line| line["notice"].is_null()));
     for event in &events {
@@ -180,7 +180,7 @@ fn check(Day { laptops, written, log, json }: Day) {
         check_truth(event, &laptops, &written);
     }
     check_known(&events);
-    assert!(log.lines().count() <= 2 * WRITES + 3 * WAKINGS);
+    assert!(log.lines().count() <= lines_per_write * WRITES + 3 * WAKINGS);
 }
 
 /// Both days run side by side, because they mostly wait.
@@ -188,5 +188,8 @@ fn check(Day { laptops, written, log, json }: Day) {
 #[ignore = "slow"]
 async fn a_normal_day_is_a_short_and_true_log_without_a_warning() {
     let days = tokio::join!(record_day("--no-mail"), record_day("--mail"));
-    [days.0, days.1].into_iter().flatten().for_each(check);
+    let (Some(without_mail), Some(with_mail)) = days else { return };
+    check(without_mail, 2);
+    // A further line says that the write is in the mail.
+    check(with_mail, 3);
 }

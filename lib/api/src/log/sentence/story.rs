@@ -6,6 +6,8 @@ pub const SUSPECTED_PHI: &str = "suspected_phi";
 pub const REACHED: &str = "reached";
 /// On a waking: the members that it hasn't reached.
 pub const UNREACHED: &str = "unreached";
+/// On a waking: the members for which it has left writes in the mail.
+pub const MAILED: &str = "mailed";
 /// On a waking, or on a receipt after it: the number of missed writes that have arrived.
 pub const WRITES: &str = "fetched";
 /// The authors of those writes.
@@ -16,4 +18,4 @@ pub const KEYS: &str = "keys";
 pub const DETOUR: &str = "by";
 
 /// All of these.
-pub const FIELDS: [&str; 7] = [SUSPECTED_PHI, REACHED, UNREACHED, WRITES, AUTHORS, KEYS, DETOUR];
+pub const FIELDS: [&str; 8] = [SUSPECTED_PHI, REACHED, UNREACHED, MAILED, WRITES, AUTHORS, KEYS, DETOUR];
