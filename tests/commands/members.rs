@@ -74,7 +74,9 @@ async fn a_machine_joins_through_a_relay() {
     let added = env.run(&format!("-n ada relay add {address}")).await.exits(0).out;
     env.run("-n ada relay add 0.0.0.0").await.exits(2);
     env.run("-n ada relay add cw2home-7QX4-M2KD-9ZTA").await.exits(2).assert_stderr("looks like an invite");
-    env.cli(["-n", "ada", "relay", "add", &address]).await.exits(0).assert_stderr("is no public address");
+    let again =
+        env.cli(["-n", "ada", "relay", "add", &address]).await.exits(0).assert_stderr("is no public address");
+    assert!(!again.err.contains("relay remove"), "{again:?}");
     env.wait_for_output("-n ada doctor", "add its successor: chinwag -n ada relay add HOST").await;
     let code = added.trim().strip_prefix("chinwag relay serve ").unwrap();
     assert_eq!(env.add_relay("ada", &address).await, code);

@@ -89,6 +89,9 @@ impl HistoryArgs {
             table::print_values(out, &past.writes)?;
         }
 
+        if past.writes.iter().any(|write| matches!(write.what, AppliedOp::Incr { .. })) {
+            out.note("A member's increments within one hour share a row, with the time and the total of the last one.")?;
+        }
         if past.writes.iter().any(|write| write.transferred) {
             out.note(
                 "A state transfer skips the writes that this member has missed, so they aren't listed.",

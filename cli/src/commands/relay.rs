@@ -138,14 +138,14 @@ async fn add(context: &mut Context, args: &AddArgs) -> Result<Exit, Abort> {
                 "With a DNS name in place of this address, the relay could move to another server without a command on any member.",
             )?;
         }
-        // A repetition is a repair, and must not lead to the removal of a relay that works.
-        if known.iter().all(|known| known.address != relay.address)
-            && let Some(doubt) = doubt_about(address).await
-        {
-            let undo = context
-                .out
-                .localize_hint(&format!("chinwag relay remove {}", text::argument(&relay.address)));
-            context.out.note(&format!("! {host} {doubt}. If it is a mistake: {undo}"))?;
+        if let Some(doubt) = doubt_about(address).await {
+            let mut note = format!("! {host} {doubt}.");
+            // A repetition is a repair, and must not lead to the removal of a relay that works.
+            if known.iter().all(|known| known.address != relay.address) {
+                let undo = format!("chinwag relay remove {}", text::argument(&relay.address));
+                note += &format!(" If it is a mistake: {}", context.out.localize_hint(&undo));
+            }
+            context.out.note(&note)?;
         }
     }
     Ok(Exit::Yes)

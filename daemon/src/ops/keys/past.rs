@@ -99,14 +99,15 @@ fn siblings(content: &KeyContent) -> &[Sibling] {
 
 fn no_values_failure(key: &Key, content: Option<&KeyContent>, fields: &[Key], is_recording: bool) -> Failure {
     let failure = match content.and_then(KeyContent::kind) {
-        Some(kind) => Failure::new(Kind::WrongKind, format!("{key} is a {}", kind.as_str())).because(match (
-            is_recording,
-            kind,
-        ) {
-            (false, _) => NOT_RECORDING,
-            (true, chinwag_crdt::Kind::Map) => "a map has a history for each field",
-            (true, _) => "this member has recorded no change of it; another member may have",
-        }),
+        Some(kind) => {
+            Failure::new(Kind::WrongKind, format!("the {} {key} has no history here", kind.as_str())).because(
+                match (is_recording, kind) {
+                    (false, _) => NOT_RECORDING,
+                    (true, chinwag_crdt::Kind::Map) => "a map has a history for each field",
+                    (true, _) => "this member has recorded no change of it; another member may have",
+                },
+            )
+        }
         None => Failure::new(Kind::NoSuchKey, format!("no such key: {key}")).because(
             match (is_recording, fields) {
                 (false, _) => NOT_RECORDING,
