@@ -89,7 +89,10 @@ impl HistoryArgs {
             table::print_values(out, &past.writes)?;
         }
 
-        if past.writes.iter().any(|write| matches!(write.what, AppliedOp::Incr { .. })) {
+        // The totals of several members' sums don't follow from each other.
+        let sums =
+            Vec::from_iter(past.writes.iter().filter(|write| matches!(write.what, AppliedOp::Incr { .. })));
+        if sums.array_windows().any(|[one, next]| one.origin != next.origin) {
             out.note("A member's increments within one hour share a row, with the time and the total of the last one.")?;
         }
         if past.writes.iter().any(|write| write.transferred) {
