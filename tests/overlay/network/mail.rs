@@ -118,6 +118,27 @@ async fn a_file_above_the_quota_moves_in_instalments() {
 }
 
 #[tokio::test]
+async fn one_changed_byte_of_a_large_file_sends_little_mail() {
+    let env = TestEnv::new();
+    let (_, [mut ada, mut bob, relay]) = with_relay(&env, &[]).await;
+    let mut film = random_bytes(8 << 20, 3);
+    fs::write(env.path().join("film"), &film).unwrap();
+    env.run("-n ada file put film --wait all").await.exits(0);
+    bob.shut_down().await;
+
+    film[5 << 20] ^= 1;
+    fs::write(env.path().join("film"), &film).unwrap();
+    env.run("-n ada file put film --wait sent").await.exits(0);
+    ada.shut_down().await;
+    let bytes: u64 = files_in(&relay.data).iter().map(|path| fs::metadata(path).unwrap().len()).sum();
+    assert!(bytes < 2 << 20, "{bytes} bytes of letters");
+    bob.restart().await;
+    env.wait_for_output("-n bob file ls", "film").await;
+    bob.wait_for_events("converged.known", 1).await;
+    env.assert_gets("bob", "film", &film).await;
+}
+
+#[tokio::test]
 async fn a_known_relay_changes_its_mail_only_with_a_flag() {
     let env = TestEnv::new();
     let (address, [ada, mut bob, relay]) = with_relay(&env, &[]).await;

@@ -113,16 +113,17 @@ async fn an_idle_day_costs_a_metered_laptop_a_few_megabytes() {
 }
 
 /// Three laptops behind hard NATs, and a relay that is no member. The laptop reaches it first by `transport`,
-/// which is TCP when a first packet of QUIC is lost, or the relay was just starting.
-async fn check_idle_day_at_a_relay(others: MemberState, transport: Transport) {
+/// which is TCP when a first packet of QUIC is lost, or the relay was just starting. `mail` is a flag of `relay add`.
+/// Returns the megabytes.
+async fn check_idle_day_at_a_relay(others: MemberState, transport: Transport, mail: &str) -> Option<f64> {
     const RELAY: &str = "203.0.113.1";
-    let Some(net) = Internet::new(&[Server, HardNat, HardNat, HardNat]) else { return };
+    let net = Internet::new(&[Server, HardNat, HardNat, HardNat])?;
     (1..=3).for_each(|site| net.set_udp_timeout(site, Duration::from_secs(30)));
     if transport == Transport::Tcp {
         net.site(LAPTOP).run("nft add rule router passing oifname wan meta l4proto udp drop").unwrap();
     }
     let laptop = net.init("laptop", LAPTOP, &[]).await;
-    let _relay = net.add_relay(&laptop, RELAY, 0).await;
+    let _relay = net.add_relay(&laptop, &format!("{RELAY} {mail}"), 0).await;
     wait_for_relays(&laptop, 1).await;
     let mut bob = net.join("bob", 2, &laptop, &[]).await;
     let mut cleo = net.join("cleo", 3, &laptop, &[]).await;
@@ -137,7 +138,9 @@ async fn check_idle_day_at_a_relay(others: MemberState, transport: Transport) {
     sleep(WARM_UP).await;
 
     let megabytes = measure_idle_day(&net, LAPTOP).await;
-    eprintln!("an idle day at a relay, first by {transport:?}, with the others {others}: {megabytes:.1} MB");
+    eprintln!(
+        "an idle day at a relay {mail}, first by {transport:?}, with the others {others}: {megabytes:.2} MB"
+    );
     assert!(megabytes <= 12.0, "{megabytes:.1} MB, first by {transport:?}, with the others {others}");
 
     // The circuit has to pass the laptop's NAT from outside.
@@ -146,14 +149,19 @@ async fn check_idle_day_at_a_relay(others: MemberState, transport: Transport) {
         bob.restart().await;
     }
     time_write(&bob, &laptop).await;
+    Some(megabytes)
 }
 
 #[tokio::test]
 #[ignore = "slow"]
 async fn an_idle_day_at_a_relay_costs_a_metered_laptop_a_few_megabytes() {
-    tokio::join!(
-        check_idle_day_at_a_relay(MemberState::Alive, Transport::Quic),
-        check_idle_day_at_a_relay(MemberState::Alive, Transport::Tcp),
-        check_idle_day_at_a_relay(MemberState::Down, Transport::Quic),
+    let (with_mail, without_mail, ..) = tokio::join!(
+        check_idle_day_at_a_relay(MemberState::Down, Transport::Quic, "--mail"),
+        check_idle_day_at_a_relay(MemberState::Down, Transport::Quic, "--no-mail"),
+        check_idle_day_at_a_relay(MemberState::Alive, Transport::Quic, "--mail"),
+        check_idle_day_at_a_relay(MemberState::Alive, Transport::Tcp, "--mail"),
     );
+    if let Some((with_mail, without_mail)) = with_mail.zip(without_mail) {
+        assert!(with_mail - without_mail < 0.5, "mail adds {:.2} MB", with_mail - without_mail);
+    }
 }
