@@ -192,7 +192,9 @@ impl AntiEntropy {
             // same missing entries.
             exchanges.postpone(cx);
         }
-        for peer in exchanges.finish_completed(cx, |peer| pull.awaits_writes_of(peer, state, backlog)) {
+        for peer in
+            exchanges.finish_completed(cx, |peer, writer| pull.awaits_writes_of(peer, writer, state, backlog))
+        {
             state.record_answer(peer);
         }
         if state.replica().session().is_some() {

@@ -185,7 +185,6 @@ impl State {
     /// A dot that `theirs`, the clock of a peer, covers and the local clock lacks. Dots in `excluded`, dots
     /// of a running state transfer and dots that would be refused are left out.
     pub(crate) fn first_missing(&self, theirs: &Clock, excluded: &[&Spans]) -> Option<Dot> {
-        // This runs for each open exchange at each input, so it builds no union of whole clocks.
         let ours = self.replica.clock();
         let beyond_transfer = self.replica.session().map(|session| theirs.without(&session.clock));
         for (replica, range) in beyond_transfer.as_ref().unwrap_or(theirs).minus(ours) {

@@ -19,7 +19,7 @@ use crate::state::State;
 use crate::state::knowledge::Live;
 use crate::state::versions::Version;
 use crate::{AbandonReason, Event, Summary};
-use chinwag_base::{Moment, NodeId};
+use chinwag_base::{Moment, NodeId, ReplicaId};
 use chinwag_crdt::Clock;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -44,6 +44,8 @@ struct Exchange {
     answered: Moment,
     /// Whether the peer has sent its clock.
     has_reported: bool,
+    /// A writer whose entries the peer still had at the last check.
+    awaited_writer: Option<ReplicaId>,
     /// Numbers of entries received from the peer and sent to the peer.
     received: usize,
     sent: usize,
@@ -284,6 +286,7 @@ impl Exchanges {
             began: now,
             answered: now,
             has_reported: false,
+            awaited_writer: None,
             received: 0,
             sent: 0,
         };
@@ -334,14 +337,16 @@ impl Exchanges {
     }
 
     /// Completes each exchange whose peer has sent its clock, unless `has_more` says that the peer still has
-    /// entries to fetch. Returns their peers.
+    /// entries to fetch. It also gets the exchange's awaited writer. Returns the peers of the completed ones.
     pub(crate) fn finish_completed(
         &mut self,
         cx: &mut Context,
-        mut has_more: impl FnMut(NodeId) -> bool,
+        mut has_more: impl FnMut(NodeId, &mut Option<ReplicaId>) -> bool,
     ) -> Vec<NodeId> {
-        let reported = self.open.iter().filter(|(_, exchange)| exchange.has_reported);
-        let completed = Vec::from_iter(reported.map(|(id, _)| *id).filter(|id| !has_more(*id)));
+        let reported = self.open.iter_mut().filter(|(_, exchange)| exchange.has_reported);
+        let completed = Vec::from_iter(
+            reported.filter_map(|(id, it)| (!has_more(*id, &mut it.awaited_writer)).then_some(*id)),
+        );
         for peer in &completed {
             self.finish(*peer, false, cx);
         }

@@ -56,7 +56,7 @@ use crate::context::Context;
 use crate::state::State;
 use backoff::RefusedDots;
 use chinwag_base::limits::URGENT_REQUESTS_MAX;
-use chinwag_base::{Moment, NodeId};
+use chinwag_base::{Moment, NodeId, ReplicaId};
 use chinwag_crdt::{Bundle, Clock, Dot};
 use requests::Request;
 use std::collections::BTreeMap;
@@ -209,14 +209,28 @@ impl Pull {
     }
 
     /// Whether writes that `id` has reported are still to be fetched, or wait for the disk.
-    pub(crate) fn awaits_writes_of(&self, id: NodeId, state: &State, backlog: Backlog<'_>) -> bool {
+    ///
+    /// This runs for each open exchange at each input. So it remembers a `writer` of such writes, and compares the
+    /// whole clocks only when that one has no more.
+    pub(crate) fn awaits_writes_of(
+        &self,
+        id: NodeId,
+        writer: &mut Option<ReplicaId>,
+        state: &State,
+        backlog: Backlog<'_>,
+    ) -> bool {
         let Some(peer) = state.peers().get(&id) else { return false };
         let known = peer.known_clock();
         let is_queued = backlog.dots.iter().any(|(writer, first, _)| known.covers(Dot::new(writer, first)));
         if is_queued || self.requests.contains_key(&id) {
             return true;
         }
-        self.sources.contains_key(&id) && self.first_missing(known, state, backlog).is_some()
+        if !self.sources.contains_key(&id) {
+            return false;
+        }
+        let of_writer = writer.and_then(|writer| self.first_missing(&known.only([writer]), state, backlog));
+        *writer = of_writer.or_else(|| self.first_missing(known, state, backlog)).map(|dot| dot.replica);
+        writer.is_some()
     }
 
     #[cfg(test)]
