@@ -81,6 +81,8 @@ async fn next_check() {
         if clock::now().since(due) < CHECK_INTERVAL {
             return;
         }
+        // The next tick may be only milliseconds away.
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
 

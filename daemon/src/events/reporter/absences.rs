@@ -44,8 +44,8 @@ pub(super) struct Absences {
     found: BTreeMap<NodeId, Moment>,
     /// The suspects whose suspicion the default log has left out, because their link is unstable.
     unlogged: BTreeSet<NodeId>,
-    /// The members' last sightings before the last pause of this process in which they may have gone unnoticed.
-    seen_before_sleep: BTreeMap<NodeId, Option<WallTime>>,
+    /// The end of the last pause of this process in which members may have gone unnoticed.
+    woke_at: Option<WallTime>,
 }
 
 /// What the earlier events about a member add to the line of the next one.
@@ -174,6 +174,8 @@ impl Absences {
         event: &Event,
         node: &Node,
     ) -> Circumstances {
+        // After the clock was set back, all sightings would seem to precede the waking.
+        self.woke_at.take_if(|woke_at| at < *woke_at);
         let membership = node.membership();
         let mut circumstances =
             Circumstances { is_routine: self.is_routine(event, membership), ..Default::default() };
@@ -186,8 +188,7 @@ impl Absences {
                 circumstances.absence = self.end_absence(now, id);
             }
             Event::SelfStalled { ms, is_sleep } if *is_sleep || *ms >= LONG_PAUSE_MS_MIN => {
-                let sighting = |id| (id, node.gossip().kept(id).last_seen());
-                self.seen_before_sleep = membership.records().map(|record| sighting(record.id())).collect();
+                self.woke_at = Some(at)
             }
             Event::Suspect { id, .. } => {
                 circumstances.is_after_sleep = self.is_unseen_since_waking(node, id);
@@ -209,7 +210,7 @@ impl Absences {
     }
 
     fn is_unseen_since_waking(&self, node: &Node, member: &NodeId) -> bool {
-        self.seen_before_sleep.get(member) == Some(&node.gossip().kept(*member).last_seen())
+        node.gossip().kept(*member).last_seen() < self.woke_at
     }
 
     /// Whether this event is a suspicion on an unstable link, or its end.
