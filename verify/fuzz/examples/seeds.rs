@@ -48,7 +48,12 @@ fn write(target: &str, name: &str, bytes: &[u8]) {
 
 fn write_letter_seeds() {
     use chinwag_node::mail::{Body, Head, Needs, Note};
-    let record = std::sync::Arc::new(samples::record(samples::PEERS[0], 1, 0, AnnouncedState::Alive));
+    let record = std::sync::Arc::new(samples::record(
+        samples::PEERS[0],
+        1,
+        0,
+        chinwag_membership::AnnouncedState::Alive,
+    ));
     let note = Note {
         at: samples::NOW,
         others: vec![record.clone()],
@@ -216,7 +221,10 @@ impl Scenario {
                 let op = chinwag_crdt::Op::Set { key, value: value("v0") };
                 let request = RequestId(1_000 + self.request);
                 let wait = chinwag_gossip::Wait::All;
-                self.handle(me, Gossip::Write { request, ops: vec![op], wait, wait_until: None, has_undo: false });
+                self.handle(
+                    me,
+                    Gossip::Write { request, ops: vec![op], wait, wait_until: None, has_undo: false },
+                );
             }
             _ => {}
         }
@@ -231,7 +239,10 @@ impl Scenario {
             ];
             let request = RequestId(1);
             let wait = chinwag_gossip::Wait::All;
-            self.handle(samples::id(n), Gossip::Write { request, ops, wait, wait_until: None, has_undo: false });
+            self.handle(
+                samples::id(n),
+                Gossip::Write { request, ops, wait, wait_until: None, has_undo: false },
+            );
         }
     }
 
@@ -576,6 +587,7 @@ fn write_json_seeds() {
         of: 3,
         met: true,
         lacking: Vec::new(),
+        sent: Vec::new(),
         after_ms: 1.25,
         undo_file: None,
         inconclusive: false,
