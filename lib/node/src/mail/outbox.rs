@@ -173,6 +173,10 @@ impl Outbox {
         let must_meet_before = self.keys.must_meet;
         let taken = self.review_keys(cx, situation, pair);
         let Mailbox { to, .. } = self.mailbox;
+        // A connected recipient confirms its parcels by gossip, which causes no review.
+        if !taken.is_empty() && !situation.is_away(to) {
+            self.review_at = self.review_at.min(cx.now + CONNECTED_DELAY);
+        }
         let writes = std::mem::take(&mut self.posted_writes);
         if writes > 0 && !self.keys.must_meet {
             cx.event(Event::Left { to, carrier: self.carrier, writes });
