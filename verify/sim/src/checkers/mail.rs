@@ -173,6 +173,8 @@ impl Checker for Mail {
                 self.is_relay_faulty = *mode != RelayMode::Sound;
                 self.on_fault();
             }
+            // Another relay may carry the connection between two members, which then need notes.
+            Fact::RelayChanged { .. } => self.restart_rounds(),
             Fact::Damaged { .. } | Fact::Mail(MailFact::ClockChanged) => self.on_fault(),
             // Each member learns of it at another time, and the first one ends the evicted member's letters.
             Fact::Evicted { about, .. } if self.evicted.insert(*about) => self.on_fault(),

@@ -50,7 +50,10 @@ impl Checker for Relays {
 
     fn observe(&mut self, observation: &Observation, violations: &mut Vec<String>) {
         let now = observation.at;
-        if is_fault(&observation.fact) {
+        // An eviction ends the circuits through that member.
+        let is_eviction =
+            matches!(observation.fact, Fact::Evicted { about, .. } if self.removed.insert(about));
+        if is_eviction || is_fault(&observation.fact) {
             self.last_fault = now;
             self.judged.clear();
             self.failed.clear();
@@ -61,7 +64,6 @@ impl Checker for Relays {
         match observation.fact {
             Fact::RelayChanged { relay, mode: RelayMode::Sound } => _ = self.sound.insert(relay),
             Fact::RelayChanged { relay, .. } => _ = self.sound.remove(&relay),
-            Fact::Evicted { about, .. } => _ = self.removed.insert(about),
             Fact::PeersReached { host, ref reached } => {
                 for peer in Vec::from_iter(self.paths.hosts().filter(|it| self.must_have_met(host, *it, now)))
                 {

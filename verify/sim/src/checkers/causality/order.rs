@@ -35,7 +35,9 @@ fn exemption_of_source(pasts: &Pasts, delivery: &Delivery, dot: Dot) -> Option<E
     match delivery.source {
         _ if pasts.is_hostile(delivery.host) => Some(Exemption::Hostile),
         Source::Fetch(peer) if pasts.is_hostile(peer) => Some(Exemption::Hostile),
-        Source::Fetch(peer) if pasts.holds_out_of_order(peer, dot) => Some(Exemption::PassedOn),
+        Source::Fetch(peer) | Source::Mail(peer) if pasts.holds_out_of_order(peer, dot) => {
+            Some(Exemption::PassedOn)
+        }
         // A push carries its writer's list, so the holes of a relay don't matter.
         Source::Push if pasts.is_forged(dot) => Some(Exemption::Hostile),
         _ => None,
