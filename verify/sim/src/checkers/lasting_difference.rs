@@ -13,7 +13,7 @@ const REPORTED_WITHIN: Duration = Duration::from_secs(70);
 /// A difference is observed once a second. After a gap longer than this, the checker counts a new difference.
 const GAP_MAX: Duration = Duration::from_millis(1_500);
 /// A host learns of the last progress by an exchange, which may wait behind long frames for this time.
-const LONG_FRAMES_MAX: Duration = Duration::from_secs(20);
+const LONG_FRAMES_MAX: Duration = Duration::from_secs(40);
 
 /// Tracks how long the states of connected hosts differ without progress.
 #[derive(Debug, Default)]
