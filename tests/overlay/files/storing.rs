@@ -197,6 +197,11 @@ async fn concurrent_puts_keep_both_files_and_an_offline_holder_is_named() {
     let flags = ["--listen", "127.0.0.1:0", "--storage-max", "0"];
     let cy = env.start_with("cy", &flags, &["--join", &ada.invite().await]).await;
     wait_converged(&[&ada, &bob, &cy]).await;
+    eventually("cy finds both copies of both files", async || {
+        let listed = env.run("-n cy file ls --json").await.json();
+        ensure([0, 1].map(|at| &listed["files"][at]["copies"]) == [2, 2], || listed.to_string())
+    })
+    .await;
     for holder in [&mut ada, &mut bob] {
         holder.shut_down().await;
         cy.wait_for_state(&holder.name, MemberState::Stopped).await;
@@ -204,7 +209,7 @@ async fn concurrent_puts_keep_both_files_and_an_offline_holder_is_named() {
     let unavailable = env.run("-n cy file get plan -o lost").await.exits(7);
     unavailable.assert_stderr("plan is unavailable").assert_stderr("ada, bob could not be asked");
     assert!(!env.path().join("lost").exists());
-    env.wait_for_output("-n cy file ls", "no complete copy online, but on ada, who is off: plan").await;
+    env.wait_for_output("-n cy file ls", "no complete copy online, but on ada, bob, who are off: plan").await;
     env.wait_for_output("-n cy doctor", "start ada, bob").await;
     env.run("-n cy file put bobs").await.exits(4).assert_stderr("cy is set to store no files");
 }
