@@ -6,7 +6,8 @@
 //! 2. If the log lacks a write that is still missing, assume that another member brings it, and walk on.
 //! 3. The rest of the log is still to be posted. The parcels that weren't taken are surplus.
 //!
-//! So a restart uploads no parcel again, and a lost parcel, a restored backup and a mismatched fold need no rule.
+//! So a restart uploads no parcel again, unless a crash has lost the newest word of the row. A lost parcel, a restored
+//! backup and a mismatched fold need no rule.
 //!
 //! Suppose that ada has the writes 1 to 9, and that bob's row shows 1 to 7. Her parcel *brings* 8 and 9, and *needs* 1
 //! to 7. In general it needs her clock without the writes of this and the following parcels. So bob applies no write

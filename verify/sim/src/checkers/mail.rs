@@ -5,7 +5,8 @@
 //! 1. Three rounds after the last fault, write and news of a join, all members have the same writes, or one says that they must meet.
 //!    Two rounds later they have the files too.
 //! 2. Until the first fault, a write that is reported as left arrives in the recipient's next turn, and before a
-//!    condition there is decided. Between two members, no write is then posted twice.
+//!    condition there is decided. Between two members, no write is then posted twice, except after a
+//!    crash, which may lose the recipient's last word.
 //! 3. Two rounds after they have converged, members post only a note for a start or a new day. One note for each
 //!    mailbox remains at a relay server.
 //! 4. No letter is posted for a member whose eviction the sender knows, and no parcel for one that has left no note.
@@ -13,7 +14,7 @@
 //! The checkers of causality and of known writes cover the letters too.
 
 use super::Checker;
-use crate::observation::{Fact, Host, MailFact, MailSample, Observation};
+use crate::observation::{Fact, Host, MailFact, MailSample, Observation, Stop};
 use crate::plan::RelayMode;
 use chinwag_base::Moment;
 use chinwag_base::mail::LetterName;
@@ -35,6 +36,8 @@ pub struct Mail {
     is_relay_faulty: bool,
     has_had_fault: bool,
     evicted: BTreeSet<Host>,
+    /// The hosts that have crashed since their last write.
+    crashed: BTreeSet<Host>,
     samples: BTreeMap<Host, (Moment, MailSample)>,
     /// When each host's present turn has begun.
     turns: BTreeMap<Host, Moment>,
@@ -164,6 +167,11 @@ impl Checker for Mail {
     }
 
     fn observe(&mut self, observation: &Observation, violations: &mut Vec<String>) {
+        match observation.fact {
+            Fact::Stopped { host, how: Stop::Killed | Stop::PowerCut } => _ = self.crashed.insert(host),
+            Fact::Applied { host, local: true, .. } => _ = self.crashed.remove(&host),
+            _ => {}
+        }
         match &observation.fact {
             Fact::Mail(MailFact::CarrierChanged { is_sound }) => {
                 self.is_carrier_faulty = !is_sound;
@@ -211,7 +219,7 @@ impl Checker for Mail {
                 if is_evicted {
                     violations.push(format!("{host} posts {name} for {to}, whose eviction it knows"));
                 }
-                if is_repeat && !self.has_had_fault {
+                if is_repeat && !self.has_had_fault && !self.crashed.contains(&host) {
                     violations
                         .push(format!("{host} posts {name} for {to}, although all its writes wait there"));
                 }
