@@ -170,7 +170,8 @@ pub struct LatestWrite {
 }
 
 /// The members that were known to have a change, from one time until the next stage. The daemon samples them
-/// each second until all members have the change, and keeps the last 16 stages.
+/// each second until all members have the change, and keeps the last 16 stages. With many such changes among more
+/// than 16 members, the samples are several seconds apart.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WriteStage {
     /// The beginning of the stage, by this daemon's clock.

@@ -7,6 +7,8 @@ use std::collections::VecDeque;
 
 /// The stages that are kept of one write. Members that return within the same second share a stage.
 const STAGES_MAX: usize = 16;
+/// The average number of members that the samples look up in a second: each of the latest writes among 16 members.
+const LOOKUPS_PER_SECOND: u64 = 4_096;
 
 /// The members that have a write, and the first of those that lack it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,9 +39,9 @@ impl Spread {
 pub(super) struct Stages(VecDeque<(u64, Spread)>);
 
 impl Stages {
-    /// Whether all members had the write at the last sample.
-    pub(super) fn is_complete(&self) -> bool {
-        self.0.back().is_some_and(|(_, spread)| spread.lacking.is_empty())
+    /// Whether the write has no sample yet, or a member lacked it at the last one and this second `repeats` samples.
+    pub(super) fn needs_sample(&self, repeats: bool) -> bool {
+        self.0.back().is_none_or(|(_, spread)| repeats && !spread.lacking.is_empty())
     }
 
     /// Records a sample. The first one counts from the time at which the write became visible.
@@ -70,6 +72,25 @@ impl Stages {
     }
 }
 
+/// Spaces the repeated samples, whose cost is that of the unfinished writes times the members.
+#[derive(Debug, Default)]
+pub(super) struct Pace {
+    /// The lookups beyond [`LOOKUPS_PER_SECOND`].
+    owed: u64,
+}
+
+impl Pace {
+    /// Returns whether this second repeats the samples.
+    pub(super) fn begin_second(&mut self) -> bool {
+        self.owed = self.owed.saturating_sub(LOOKUPS_PER_SECOND);
+        self.owed == 0
+    }
+
+    pub(super) fn count(&mut self, sample: &Spread) {
+        self.owed += sample.of;
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -86,13 +107,29 @@ mod tests {
     #[test]
     fn a_stage_begins_when_the_spread_changes() {
         let mut stages = Stages::default();
+        assert!(stages.needs_sample(false));
         for (now, holders) in [(1_000, 3), (2_000, 3), (3_000, 19)] {
             stages.record(400, now, spread(holders));
-            assert!(!stages.is_complete());
+            assert!(stages.needs_sample(true) && !stages.needs_sample(false));
         }
         stages.record(400, 4_000, spread(20));
-        assert!(stages.is_complete());
+        assert!(!stages.needs_sample(true));
         assert_eq!(times_and_counts(&stages), [(400, 4), (3_000, 20), (4_000, 21)]);
+    }
+
+    #[test]
+    fn samples_are_repeated_each_second_unless_writes_and_members_are_many() {
+        for (writes, repeats_in_ten_seconds) in [(1, 10), (195, 10), (256, 5)] {
+            let mut pace = Pace::default();
+            let mut repeats = 0;
+            for _ in 0..10 {
+                if pace.begin_second() {
+                    repeats += 1;
+                    (0..writes).for_each(|_| pace.count(&spread(0)));
+                }
+            }
+            assert_eq!(repeats, repeats_in_ten_seconds, "{writes} writes among 21 members");
+        }
     }
 
     #[test]
