@@ -89,10 +89,14 @@ impl Cluster {
 
     /// Stops a member with `SIGTERM`, and waits until it has ended.
     pub fn stop(&mut self, member: usize) -> Result<()> {
-        kill_process(Pid::from_child(&self.members[member]), Signal::TERM)?;
+        self.signal(member, Signal::TERM)?;
         self.members[member].wait()?;
         self.killed.insert(member);
         Ok(())
+    }
+
+    pub fn signal(&self, member: usize, signal: Signal) -> Result<()> {
+        Ok(kill_process(Pid::from_child(&self.members[member]), signal)?)
     }
 
     /// The members that have not been killed or stopped.
@@ -204,13 +208,22 @@ pub async fn output(command: Command) -> Result<String> {
 }
 
 /// Polls until `condition` holds.
-pub async fn until(what: &str, mut condition: impl AsyncFnMut() -> Result<bool>) -> Result<()> {
+pub async fn until(what: &str, condition: impl AsyncFnMut() -> Result<bool>) -> Result<()> {
+    poll(POLL_INTERVAL, what, condition).await
+}
+
+/// Like [`until`], with this `interval`.
+pub async fn poll(
+    interval: Duration,
+    what: &str,
+    mut condition: impl AsyncFnMut() -> Result<bool>,
+) -> Result<()> {
     let begun = Instant::now();
     while !condition().await? {
         if begun.elapsed() > TIMEOUT {
             bail!("waited {TIMEOUT:?} until {what}");
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        tokio::time::sleep(interval).await;
     }
     Ok(())
 }

@@ -3,6 +3,7 @@
 use crate::bulk::BATCH_KEYS;
 use crate::cluster::{Cluster, run};
 use crate::grpc::{Channel, Replies};
+use crate::hosts::Hosts;
 use crate::peers;
 use anyhow::{Context as _, Result};
 use prost::Message;
@@ -14,23 +15,24 @@ const PROGRAM: &str = "etcd";
 const QUOTA_BYTES: u64 = 8 * 1024 * 1024 * 1024;
 
 /// Starts `size` servers, and returns the address of each for clients.
-pub fn spawn(cluster: &mut Cluster, size: usize) -> Result<Vec<SocketAddr>> {
+pub fn spawn(cluster: &mut Cluster, hosts: Hosts<'_>, size: usize) -> Result<Vec<SocketAddr>> {
     peers::version(PROGRAM)?;
-    let [grpc, http, raft] = peers::free_addresses(size)?;
+    let [grpc, http, raft] = hosts.addresses(size)?;
     let all: Vec<String> = raft.iter().enumerate().map(|(n, peer)| format!("n{n}=http://{peer}")).collect();
     for member in 0..size {
-        let [grpc, http, raft] = [&grpc, &http, &raft].map(|list| format!("http://{}", list[member]));
+        let url = |list: &[SocketAddr]| format!("http://{}", list[member]);
+        let listener = |list: &[SocketAddr]| format!("http://{}", hosts.listener(list[member]));
         let mut command = Command::new(PROGRAM);
         command.args(["--name", &format!("n{member}"), "--log-level", "error", "--logger", "zap"]);
         command.arg("--data-dir").arg(cluster.home(member));
-        command.args(["--listen-client-urls", &grpc, "--advertise-client-urls", &grpc]);
+        command.args(["--listen-client-urls", &listener(&grpc), "--advertise-client-urls", &url(&grpc)]);
         // With a separate port for HTTP, gRPC doesn't pass through a multiplexer.
-        command.args(["--listen-client-http-urls", &http]);
-        command.args(["--listen-peer-urls", &raft, "--initial-advertise-peer-urls", &raft]);
+        command.args(["--listen-client-http-urls", &listener(&http)]);
+        command.args(["--listen-peer-urls", &listener(&raft), "--initial-advertise-peer-urls", &url(&raft)]);
         command.args(["--initial-cluster", &all.join(",")]);
         command.args(["--quota-backend-bytes", &QUOTA_BYTES.to_string()]);
         command.args(["--max-txn-ops", &BATCH_KEYS.to_string()]);
-        cluster.spawn(command)?;
+        cluster.spawn(hosts.place(member, command))?;
     }
     Ok(grpc)
 }

@@ -5,6 +5,7 @@
 
 use crate::chinwag::Chinwag;
 use crate::cluster::{run, until};
+use crate::hosts::Hosts;
 use crate::syncthing::Syncthing;
 use crate::{Figures, MIB, Setup, peers};
 use anyhow::{Context as _, Result, ensure};
@@ -130,7 +131,7 @@ async fn through_relay(setup: &Setup, load: Load<'_>) -> Result<(f64, f64)> {
 }
 
 async fn through_untrusted_device(setup: &Setup, load: Load<'_>) -> Result<f64> {
-    let mut devices = Syncthing::start_with_untrusted(setup, 3, Some(SERVER)).await?;
+    let mut devices = Syncthing::start_with(setup, Hosts::Loopback, 3, Some(SERVER)).await?;
     devices.cluster.stop(READER)?;
     let [original, copy] = [SENDER, READER].map(|member| devices.shared_path(member));
     let count = match load {

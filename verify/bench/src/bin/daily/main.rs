@@ -16,6 +16,7 @@ mod fanout;
 mod file;
 mod files;
 mod grpc;
+mod hosts;
 mod idle;
 mod keys;
 mod link;
@@ -31,6 +32,7 @@ mod store;
 mod store_client;
 mod syncthing;
 mod timing;
+mod wake;
 
 use anyhow::{Context as _, Result, ensure};
 use chinwag_bench::machine::Machine;
@@ -108,6 +110,7 @@ enum Task {
     Bulk(bulk::BulkArgs),
     Meet(meet::MeetArgs),
     Mail(mail::MailArgs),
+    Wake(wake::WakeArgs),
     Dropouts(dropouts::DropoutArgs),
     Recover(recover::RecoverArgs),
     File(file::FileArgs),
@@ -194,7 +197,7 @@ fn main() -> ExitCode {
 #[tokio::main]
 async fn run() -> Result<ExitCode> {
     let args = Args::parse();
-    if matches!(args.task, Task::Link(_) | Task::Copies(_) | Task::Dropouts(_))
+    if matches!(args.task, Task::Link(_) | Task::Copies(_) | Task::Dropouts(_) | Task::Wake(_))
         && let Some(code) = wire::enter_namespace()?
     {
         return Ok(code);
@@ -217,6 +220,7 @@ async fn run() -> Result<ExitCode> {
         Task::Bulk(task) => task.run(&setup).await?,
         Task::Meet(task) => meet::run(task, &setup).await?,
         Task::Mail(task) => task.run(&setup).await?,
+        Task::Wake(task) => task.run(&setup).await?,
         Task::Dropouts(task) => task.run(&setup).await?,
         Task::Recover(task) => task.run(&setup).await?,
         Task::File(task) => task.run(&setup).await?,

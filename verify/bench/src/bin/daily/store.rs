@@ -4,6 +4,7 @@ use crate::Setup;
 use crate::chinwag::Chinwag;
 use crate::cluster::{Cluster, until};
 use crate::etcd::{self, EtcdClient};
+use crate::hosts::Hosts;
 use crate::nats::{self, NatsClient};
 use crate::store_client::StoreClient;
 use anyhow::{Result, bail};
@@ -47,7 +48,7 @@ impl KeyValueStore {
             System::Chinwag => KeyValueStore::Chinwag(Chinwag::start(setup, size).await?),
             System::Etcd => {
                 let mut cluster = setup.cluster()?;
-                let servers = etcd::spawn(&mut cluster, size)?;
+                let servers = etcd::spawn(&mut cluster, Hosts::Loopback, size)?;
                 KeyValueStore::Etcd(cluster, servers)
             }
             System::Nats => {

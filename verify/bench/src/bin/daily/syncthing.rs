@@ -2,12 +2,13 @@
 
 use crate::Setup;
 use crate::cluster::{Cluster, until};
+use crate::hosts::Hosts;
 use crate::peers::{self, INSTALL_HINT};
 use anyhow::{Context as _, Result, ensure};
 use chinwag_bench::http::{Connections, Endpoint};
 use serde_json::Value;
 use std::fs;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -41,26 +42,36 @@ struct Device {
 impl Syncthing {
     /// Starts `size` daemons, and waits until all are connected to each other.
     pub async fn start(setup: &Setup, size: usize) -> Result<Self> {
-        Self::start_with_untrusted(setup, size, None).await
+        Self::start_with(setup, Hosts::Loopback, size, None).await
     }
 
     /// Like [`Syncthing::start`]. The member `untrusted` gets only encrypted files.
-    pub async fn start_with_untrusted(setup: &Setup, size: usize, untrusted: Option<usize>) -> Result<Self> {
+    pub async fn start_with(
+        setup: &Setup,
+        hosts: Hosts<'_>,
+        size: usize,
+        untrusted: Option<usize>,
+    ) -> Result<Self> {
         check_version()?;
 
         let mut cluster = setup.cluster()?;
-        let devices = (0..size).map(|member| generate(&cluster.home(member))).collect::<Result<Vec<_>>>()?;
+        let [listen, api] = hosts.addresses(size)?;
+        let device = |member| generate(&cluster.home(member), listen[member], api[member]);
+        let devices = (0..size).map(device).collect::<Result<Vec<_>>>()?;
         for (member, device) in devices.iter().enumerate() {
             let home = cluster.home(member);
             fs::create_dir_all(home.join("files/.stfolder"))?;
-            fs::write(home.join("config.xml"), config(&home.join("files"), device, &devices, untrusted))?;
+            fs::write(
+                home.join("config.xml"),
+                config(&home.join("files"), hosts, device, &devices, untrusted),
+            )?;
             let mut command = Command::new("syncthing");
             command.args(["serve", "--no-browser", "--no-restart", "--no-upgrade", "--home"]).arg(&home);
             // Syncthing panics without `HOME`, which it doesn't inherit under `--flush-ms`.
             command.env("HOME", home);
             // Otherwise the process only supervises a child that does the work.
             command.env("STMONITORED", "1");
-            cluster.spawn(command)?;
+            cluster.spawn(hosts.place(member, command))?;
         }
 
         let connect = |device: &Device| Connections::to(Endpoint::Tcp(device.api)).with_api_key(API_KEY);
@@ -133,8 +144,8 @@ fn check_version() -> Result<()> {
     Ok(())
 }
 
-/// Creates a device's key in `home`, and chooses its ports.
-fn generate(home: &Path) -> Result<Device> {
+/// Creates a device's key in `home`.
+fn generate(home: &Path, listen: SocketAddr, api: SocketAddr) -> Result<Device> {
     let mut command = Command::new("syncthing");
     command.args(["generate", "--no-port-probing", "--home"]).arg(home);
     let output = command.output().context("cannot run syncthing")?;
@@ -146,12 +157,16 @@ fn generate(home: &Path) -> Result<Device> {
     };
     let id = attribute("<device id=")?;
     let config_version = attribute("<configuration version=")?;
-    let listen = TcpListener::bind("127.0.0.1:0")?;
-    let api = TcpListener::bind("127.0.0.1:0")?;
-    Ok(Device { id, config_version, listen: listen.local_addr()?, api: api.local_addr()? })
+    Ok(Device { id, config_version, listen, api })
 }
 
-fn config(folder: &Path, own: &Device, devices: &[Device], untrusted: Option<usize>) -> String {
+fn config(
+    folder: &Path,
+    hosts: Hosts<'_>,
+    own: &Device,
+    devices: &[Device],
+    untrusted: Option<usize>,
+) -> String {
     let is_untrusted = |device: &Device| untrusted.is_some_and(|member| devices[member].id == device.id);
     let kind = if is_untrusted(own) { "receiveencrypted" } else { "sendreceive" };
     let share = |device: &Device| {
@@ -165,7 +180,8 @@ fn config(folder: &Path, own: &Device, devices: &[Device], untrusted: Option<usi
     let peers: String = devices.iter().map(peer).collect();
     let disabled = DISABLED_OPTIONS.map(|option| format!("<{option}>false</{option}>")).concat();
     let folder = folder.display();
-    let Device { config_version, listen, api, .. } = own;
+    let config_version = &own.config_version;
+    let [listen, api] = [own.listen, own.api].map(|address| hosts.listener(address));
     // Without `pullerDelayS`, the receiver waits a second before it fetches a change.
     format!(
         r#"<configuration version="{config_version}">
