@@ -16,6 +16,8 @@ use std::time::Duration;
 
 /// The longest wait for the first sync. The other members may all be offline.
 const FIRST_SYNC_TIMEOUT: Duration = Duration::from_secs(2);
+/// The time in which a killed daemon closes its socket.
+const KILL_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A daemon that serves requests.
@@ -30,7 +32,13 @@ pub(crate) struct Started {
 /// Starts a daemon in the background, unless one already runs on its data directory.
 pub(crate) async fn start(context: &mut Context, args: &DaemonArgs) -> Result<Started, Failure> {
     let background = Background::new(args.clone())?;
-    let running = background.find_running()?;
+    let mut running = background.find_running()?;
+    // A killed daemon accepts connections until the system has freed its memory, and then resets them.
+    if let Some(entry) = &running
+        && Client::new(&entry.socket).with_timeout(KILL_TIMEOUT).status().await.is_err()
+    {
+        running = background.find_running()?;
+    }
     let was_running = running.is_some();
     let entry = match running {
         Some(entry) => entry,

@@ -4,7 +4,7 @@ use chinwag_api::{MemberState, StopRequest};
 use chinwag_harness::{
     Daemon, KillOnDrop, TIMEOUT, TestEnv, ensure, eventually, eventually_with_timeout, set, wait_converged,
 };
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 async fn assert_seen_stopped(name: &str, others: &[&Daemon]) {
     for daemon in others {
@@ -117,6 +117,24 @@ async fn a_daemon_keeps_its_name_for_the_next_start() {
     env.run("-n dan init home --no-start --data other").await.exits(0);
     let output = env.run("up --data other").await.exits(0);
     assert!(output.out.starts_with("✓ dan is running "), "{output:?}");
+    env.run("down").await.exits(0);
+    drop(guard);
+}
+
+/// The pause stands for the time that the system needs to end a killed process.
+#[tokio::test]
+async fn up_starts_a_daemon_in_place_of_one_that_is_being_killed() {
+    let env = TestEnv::new();
+    let mut ada = env.start_founder("ada").await;
+    let guard = KillOnDrop(&env);
+    let up = format!("up --data {}", ada.data.display());
+    ada.pause();
+    let (output, ()) = tokio::join!(env.run(&up), async {
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        ada.kill_9();
+    });
+    let output = output.exits(0);
+    assert!(output.out.contains(" is running ("), "{output:?}");
     env.run("down").await.exits(0);
     drop(guard);
 }
