@@ -209,7 +209,8 @@ async fn concurrent_puts_keep_both_files_and_an_offline_holder_is_named() {
     let unavailable = env.run("-n cy file get plan -o lost").await.exits(7);
     unavailable.assert_stderr("plan is unavailable").assert_stderr("ada, bob could not be asked");
     assert!(!env.path().join("lost").exists());
-    env.wait_for_output("-n cy file ls", "no complete copy online, but on ada, bob, who are off: plan").await;
+    env.wait_for_output("-n cy file ls", "no complete copy online, but on ada and bob, who are off: plan\n")
+        .await;
     env.wait_for_output("-n cy doctor", "start ada, bob").await;
     env.run("-n cy file put bobs").await.exits(4).assert_stderr("cy is set to store no files");
 }

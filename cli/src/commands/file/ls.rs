@@ -69,7 +69,8 @@ impl LsArgs {
                 warnings.entry((copies, whereabouts(file))).or_default().push(file.name.clone());
             }
         }
-        for ((_, whereabouts), names) in warnings {
+        for ((_, whereabouts), mut names) in warnings {
+            names.dedup();
             out.note(&format!("{sign} {whereabouts}: {}", text::names(&names)))?;
         }
         if !listed.offline.is_empty() {
