@@ -91,6 +91,8 @@ async fn lab_page_shows_writes_and_injects_faults() {
 }
 
 async fn check_keyboard(browser: &mut Browser) {
+    // The steps must end after the daemon's start, before which there is no record.
+    tokio::time::sleep(Duration::from_secs(5)).await;
     browser.evaluate("document.querySelector('input[type=range]').focus()").await;
     for _ in 0..3 {
         browser.press("ArrowLeft").await;
