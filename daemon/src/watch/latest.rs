@@ -8,7 +8,7 @@ use chinwag_base::limits::{LATEST_VALUE_BYTES_MAX, LATEST_WRITES_MAX};
 use chinwag_base::{Key, NodeId, WallTime};
 use chinwag_crdt::{ChangeKind, Dot};
 use chinwag_gossip::Gossip;
-use stages::{Pace, Spread, Stages};
+use stages::{SampleBudget, Spread, Stages};
 use std::collections::VecDeque;
 
 /// Maximum number of members that `lacked_by` names. The counts `on` and `of` cover all members.
@@ -23,7 +23,7 @@ pub(crate) struct LatestWrites {
     complete: usize,
     /// The first member, in id order, that wasn't known to have the change after that prefix.
     lacking: Option<NodeId>,
-    pace: Pace,
+    budget: SampleBudget,
 }
 
 /// A bulk job replaces all of these many times before a client lists them, so building one allocates nothing.
@@ -108,10 +108,10 @@ impl LatestWrites {
 
     /// Records how far each change has spread, until all members have it. Call this once a second.
     pub(crate) fn sample(&mut self, now: WallTime, gossip: &Gossip) {
-        let repeats = self.pace.begin_second();
+        let repeats = self.budget.begin_second();
         for change in self.changes.iter_mut().filter(|change| change.stages.needs_sample(repeats)) {
             let spread = Spread::new(gossip.holders(change.dot, FIRST_ID));
-            self.pace.count(&spread);
+            self.budget.count(&spread);
             change.stages.record(change.at_unix_ms, now.unix_ms(), spread);
         }
     }

@@ -74,20 +74,25 @@ impl Stages {
 
 /// Spaces the repeated samples, whose cost is that of the unfinished writes times the members.
 #[derive(Debug, Default)]
-pub(super) struct Pace {
+pub(super) struct SampleBudget {
     /// The lookups beyond [`LOOKUPS_PER_SECOND`].
     owed: u64,
+    is_repeating: bool,
 }
 
-impl Pace {
+impl SampleBudget {
     /// Returns whether this second repeats the samples.
     pub(super) fn begin_second(&mut self) -> bool {
         self.owed = self.owed.saturating_sub(LOOKUPS_PER_SECOND);
-        self.owed == 0
+        self.is_repeating = self.owed == 0;
+        self.is_repeating
     }
 
+    /// Only a second that repeats is charged, or a long stream of new writes would stop the repeats long after its end.
     pub(super) fn count(&mut self, sample: &Spread) {
-        self.owed += sample.of;
+        if self.is_repeating {
+            self.owed += sample.of;
+        }
     }
 }
 
@@ -120,16 +125,27 @@ mod tests {
     #[test]
     fn samples_are_repeated_each_second_unless_writes_and_members_are_many() {
         for (writes, repeats_in_ten_seconds) in [(1, 10), (195, 10), (256, 5)] {
-            let mut pace = Pace::default();
+            let mut budget = SampleBudget::default();
             let mut repeats = 0;
             for _ in 0..10 {
-                if pace.begin_second() {
+                if budget.begin_second() {
                     repeats += 1;
-                    (0..writes).for_each(|_| pace.count(&spread(0)));
+                    (0..writes).for_each(|_| budget.count(&spread(0)));
                 }
             }
             assert_eq!(repeats, repeats_in_ten_seconds, "{writes} writes among 21 members");
         }
+    }
+
+    #[test]
+    fn a_stream_of_new_writes_does_not_stop_the_repeats() {
+        let mut budget = SampleBudget::default();
+        let mut repeats = 0;
+        for _ in 0..100 {
+            repeats += u32::from(budget.begin_second());
+            (0..256).for_each(|_| budget.count(&spread(0)));
+        }
+        assert_eq!(repeats, 50);
     }
 
     #[test]
